@@ -4,7 +4,7 @@ GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X main.release=$(VERSION)
 
-.PHONY: help build test check soak deps bench-compare bench-scale proto clean
+.PHONY: help build release vulncheck test check soak deps bench-compare bench-scale bench-regions proto clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -12,11 +12,17 @@ help: ## list the targets
 build: ## bin/quorate, one static binary
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/quorate ./cmd/quorate
 
-test: ## format, short unit tests, and a smoke test with three real nodes: two minutes
+release: ## dist/: archives for Linux and macOS, .deb, .rpm and checksums
+	./scripts/release.sh '$(VERSION)'
+
+test: ## format, short unit tests, and a smoke test with three real nodes: six minutes uncached
 	./scripts/test.sh fmt short smoke
 
-check: ## all checks that a change must pass: twenty minutes
-	./scripts/test.sh fmt short smoke lint unit race sim planted fuzz openapi blackbox dashboards browser docker
+check: ## all checks that a change must pass: up to an hour
+	./scripts/test.sh fmt short smoke lint linters unit race sim planted fuzz openapi upgrade blackbox etcd install dashboards browser docker
+
+vulncheck: ## look for known vulnerabilities in the code that is used (needs the network)
+	"$$($(GO) -C tools/release tool -n govulncheck)" ./...
 
 soak: ## long campaigns, scale, latencies under attack: hours
 	./scripts/soak.sh
@@ -24,15 +30,17 @@ soak: ## long campaigns, scale, latencies under attack: hours
 deps: ## install what the tests need (Debian packages, as root)
 	./scripts/deps.sh
 
-bench-compare: build ## Quorate and etcd side by side; writes bench/results/etcd.md
-	./scripts/bench-compare.sh
+bench-compare: build ## Quorate beside etcd; writes bench/results/etcd.md. BENCH=-quick is short
+	./scripts/bench-compare.sh $(BENCH)
 
 bench-scale: build ## both on 3 to 12 small machines (as root); writes bench/results/scale.md
-	./scripts/bench-compare.sh -scale -duration 4s -warmup 4s \
-	  -out bench/results/scale.md -chart docs/internals/scale.svg
+	./scripts/bench-compare.sh -suites scale,keyspaces $(BENCH)
+
+bench-regions: ## round trips of requests between distant regions, on this machine
+	$(GO) test -count=1 -v -tags blackbox,regions -run TestBenchRegions ./test/blackbox
 
 proto: ## regenerate the protocol buffers (needs protoc)
 	./scripts/proto.sh
 
 clean: ## remove build output
-	rm -rf bin tmp
+	rm -rf bin dist tmp

@@ -118,6 +118,15 @@ func (c *Client) NoteBackup(ctx context.Context) error {
 	return c.control(ctx, http.MethodPost, "/v1/backups", true, nil)
 }
 
+// FinalizeUpgrade raises the cluster to the level of the release that its nodes run, and returns that
+// level. Afterwards no node can go back to an older release. It fails unless every node is alive
+// and upgraded.
+func (c *Client) FinalizeUpgrade(ctx context.Context) (kv.Level, error) {
+	var body api.Finalized
+	err := c.control(ctx, http.MethodPost, "/v1/upgrade/finalize", true, &body)
+	return body.Level, err
+}
+
 // Problems returns what is wrong now, the most severe first.
 func (c *Client) Problems(ctx context.Context) ([]Problem, error) {
 	var body api.Problems

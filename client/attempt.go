@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,11 +36,13 @@ func (e *transportError) Unwrap() error { return e.err }
 type call struct {
 	req         *request
 	deadline    time.Time
+	attemptTime time.Duration // the most for one attempt while another may follow
 	attempts    int
 	attemptsMax int
 	refused     int       // endpoints in a row that could not be reached at all
 	unknown     bool      // some attempt may have been applied (invariant 2)
 	avoid       *endpoint // the endpoint of the last failure
+	routed      bool      // the map has chosen the endpoint of this attempt
 	lastError   *Error
 }
 
@@ -65,25 +68,34 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 	if d, ok := ctx.Deadline(); ok && d.Before(st.deadline) {
 		st.deadline = d
 	}
+	st.attemptTime = c.attemptTime(req, st.deadline.Sub(now))
+	if req.pinned == nil && c.calls.Add(1) > measureAfter {
+		c.measureGiven(now)
+	}
 	for {
 		ep, routed := c.choose(&st, now)
 		st.attempts++
+		st.routed = routed
 		resp, err := c.transport.roundTrip(ctx, ep, req, c.schedule(&st, now))
 		if routed {
-			c.routes.observe(ep, &resp, err, now)
+			c.routes.observe(ep, req, &resp, err, now)
 		}
 		if err == nil && resp.ok() {
 			ep.works()
 			return resp, nil
 		}
+		if te, ok := err.(*transportError); ok && te.unsent && ep.own != nil {
+			st.attemptsMax++ // an address that the caller has not given costs it no attempt
+		}
 		began := now
 		now = time.Now()
 		st.deadline = st.deadline.Add(min(now.Sub(began), req.wait)) // waiting does not count
+		lost := max(now.Sub(began)-req.wait, 0)
 		again := false
 		if err == nil {
-			again = c.answered(&st, ep, &resp, now)
+			again = c.answered(&st, ep, &resp, now, lost)
 		} else {
-			again = c.unanswered(ctx, &st, ep, err, now)
+			again = c.unanswered(ctx, &st, ep, err, now, lost)
 		}
 		if !again || !c.wait(ctx, &st, now) {
 			return response{}, st.final()
@@ -100,18 +112,33 @@ func (c *Client) refusal(req *request, code kv.Code, detail string, cause error)
 	return e
 }
 
-// choose returns the endpoint of the next attempt: the leader's node for the first one, if it
-// is known, otherwise the next in turn.
+// choose returns the endpoint of the next attempt: a node that has the key for the first one, if it
+// is known, otherwise the next of the nearest.
 func (c *Client) choose(st *call, now time.Time) (ep *endpoint, routed bool) {
 	if st.req.pinned != nil {
 		return st.req.pinned, false
 	}
-	if st.req.route && c.routes != nil {
-		if ep := c.routes.leader(st.req.key, now); ep != nil && ep != st.avoid && ep.usable(now) {
+	if st.req.route && c.routes != nil && (st.attempts == 0 || c.cfg.RouteToLeader) {
+		if ep := c.routes.choose(st.req, now); ep != nil && ep != st.avoid {
 			return ep, true
 		}
 	}
 	return c.endpoints.pick(now, st.avoid), false
+}
+
+// attemptMin is the least time to which a context's deadline shortens an attempt.
+const attemptMin = 100 * time.Millisecond
+
+// attemptTime returns how long one attempt of a call may take, so that two more fit into its total.
+func (c *Client) attemptTime(req *request, total time.Duration) time.Duration {
+	if c.cfg.Retry.AttemptTimeout != 0 && !req.urgent {
+		return c.cfg.Retry.AttemptTimeout
+	}
+	limit := cmp.Or(c.cfg.Retry.AttemptTimeout, c.cfg.Timeout*2/5)
+	if len(c.endpoints.given) > 1 || c.cfg.RouteToLeader || req.urgent {
+		return min(limit, max(total*2/5, attemptMin))
+	}
+	return limit // no other node could do better, so a slow one gets its time
 }
 
 // schedule leaves the server a little less than the attempt's time, so that its
@@ -119,22 +146,30 @@ func (c *Client) choose(st *call, now time.Time) (ep *endpoint, routed bool) {
 func (c *Client) schedule(st *call, now time.Time) schedule {
 	left := st.deadline.Sub(now)
 	if st.attempts < st.attemptsMax && st.req.repeatable() {
-		left = min(left, c.cfg.Retry.AttemptTimeout)
+		if st.routed && c.cfg.Retry.AttemptTimeout == 0 {
+			left = max(left*2/5, min(left, attemptMin))
+			if len(st.req.body) <= headBytesMax && c.cfg.Timeout <= kv.RequestTimeoutDefault {
+				left = min(left, routedAttemptMax)
+			}
+		}
+		left = min(left, st.attemptTime)
 	}
 	server := left - min(left/10, 200*time.Millisecond)
 	return schedule{start: now, deadline: now.Add(left + st.req.wait), server: max(server, time.Millisecond)}
 }
 
-// answered handles an answer that is not a success and reports whether to try again.
-func (c *Client) answered(st *call, ep *endpoint, resp *response, now time.Time) bool {
+// answered handles an answer that is not a success and reports whether to try again. lost is
+// how long the attempt took.
+func (c *Client) answered(st *call, ep *endpoint, resp *response, now time.Time, lost time.Duration) bool {
 	e := decodeProblem(resp.status, resp.body, st.req.read)
 	if e.Version == 0 && e.Code == kv.CodeConditionFailed {
 		e.Version = resp.version
 	}
 	e.RetryAfter, e.Endpoint, e.body = resp.retryAfter, ep.host, resp.body
-	if e.Code == kv.CodeDraining {
-		ep.broken(now)
-	} else {
+	switch e.Code {
+	case kv.CodeDraining, kv.CodeUnavailable, kv.CodeTimeout, kv.CodeOutcomeUnknown:
+		ep.failed(now, lost) // the node may be cut off from the others
+	default:
 		ep.works()
 	}
 	st.refused = 0
@@ -150,7 +185,7 @@ func (c *Client) answered(st *call, ep *endpoint, resp *response, now time.Time)
 }
 
 // unanswered does the same for an attempt without an answer.
-func (c *Client) unanswered(ctx context.Context, st *call, ep *endpoint, err error, now time.Time) bool {
+func (c *Client) unanswered(ctx context.Context, st *call, ep *endpoint, err error, now time.Time, lost time.Duration) bool {
 	var te *transportError
 	if !errors.As(err, &te) {
 		te = &transportError{err: err}
@@ -171,8 +206,10 @@ func (c *Client) unanswered(ctx context.Context, st *call, ep *endpoint, err err
 	}
 	if cause := ctx.Err(); cause != nil {
 		e.Cause = cause
-	} else if !te.tooLarge {
-		ep.broken(now)
+	}
+	// A caller that cancels says nothing about the node, but a deadline that passes does.
+	if !te.tooLarge && (ctx.Err() == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) && lost > 0) {
+		ep.failed(now, lost)
 	}
 	if te.unsent {
 		st.refused++
@@ -236,7 +273,7 @@ func (c *Client) sleep(ctx context.Context, d time.Duration) error {
 // backoff returns the pause before the next attempt. There is none after an endpoint that could
 // not be reached while others have not been tried.
 func (c *Client) backoff(st *call) time.Duration {
-	if st.refused > 0 && st.refused < len(c.endpoints.given) {
+	if st.refused > 0 && (st.routed && st.attempts == 1 || st.refused < len(c.endpoints.given)) {
 		return 0
 	}
 	d := c.cfg.Retry.backoff(st.attempts)

@@ -11,12 +11,17 @@ type Client struct {
 	cfg       Config
 	endpoints *endpointSet
 	transport *transport
-	routes    *routes // nil unless Config.RouteToLeader
+	routes    *routes // nil if the client does not follow the shard map
+	combiner  combiner
+	calls     atomic.Int64
 
 	life   context.Context // ends with Close
 	end    context.CancelFunc
 	closed atomic.Bool
 	once   sync.Once
+
+	mu    sync.Mutex // orders the start of tasks and Close
+	tasks sync.WaitGroup
 }
 
 // New returns a Client after checking cfg. It does not connect.
@@ -30,9 +35,10 @@ func New(cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{cfg: cfg, endpoints: set}
+	c.combiner.open = map[*leader]*getGroup{}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.transport = newTransport(cfg)
-	if cfg.RouteToLeader {
+	if cfg.RouteToLeader || !cfg.EndpointsOnly && cfg.Transport == nil {
 		c.routes = newRoutes(c)
 	}
 	return c, nil
@@ -43,11 +49,12 @@ func New(cfg Config) (*Client, error) {
 // would have; later ones are refused.
 func (c *Client) Close() error {
 	c.once.Do(func() {
+		c.mu.Lock()
 		c.closed.Store(true)
+		c.mu.Unlock()
 		c.end()
-		if c.routes != nil {
-			c.routes.close()
-		}
+		c.tasks.Wait()
+		c.endpoints.forget(func(string) bool { return false })
 		c.transport.closeIdle()
 	})
 	return nil

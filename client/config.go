@@ -25,7 +25,7 @@ const (
 // Config configures a Client. Only Endpoints is required.
 type Config struct {
 	// Endpoints are nodes of the cluster, "host:port" or "http(s)://host:port".
-	// Requests are spread over them; any node serves any request.
+	// Requests are spread over the nearest that work; any node serves any request.
 	Endpoints []string
 
 	// Timeout bounds a call including its retries; 0 = kv.RequestTimeoutDefault. An earlier
@@ -38,15 +38,26 @@ type Config struct {
 	// Retry configures retries.
 	Retry RetryPolicy
 
-	// RouteToLeader sends a request for one key straight to the node that leads the key's
-	// shard, which saves writes a hop inside the cluster. The client then keeps a copy of the shard
-	// map. An unreachable node or an outdated map costs a little time, never correctness. On a
-	// cluster with tokens it needs one that may read all keys, or administer; with any other
-	// token it has no effect.
+	// EndpointsOnly keeps all requests at Endpoints. By default, a client that has made some calls
+	// reads the shard map, and sends a request straight to a near node that has its key, if it can
+	// reach and verify that node.
+	EndpointsOnly bool
+
+	// RouteToLeader follows the shard map from the first call on, and sends a request for one key
+	// to the node that leads the key's shard, however far it is. It also applies with a Transport and
+	// to nodes of older releases, where the client cannot verify the advertised addresses. An
+	// unreachable node or an outdated map costs a little time. On a cluster with tokens it needs one
+	// that may read all keys, or administer; with any other token it has no effect.
 	RouteToLeader bool
 
-	// Transport replaces the client's own net/http transport.
+	// Transport replaces the client's own net/http transport. It implies EndpointsOnly, unless
+	// RouteToLeader is set.
 	Transport http.RoundTripper
+
+	// Lean has no effect.
+	//
+	// Deprecated: The client has only one transport.
+	Lean bool
 
 	// TLS is used for https endpoints unless Transport is set.
 	TLS *tls.Config
@@ -86,7 +97,8 @@ type RetryPolicy struct {
 	Attempts int
 
 	// AttemptTimeout bounds one attempt while another may follow, so that a node
-	// that has vanished does not use up the whole deadline; 0 = 2/5 of the call's timeout.
+	// that has vanished does not use up the whole deadline. 0 = 2/5 of Config.Timeout, or,
+	// with several endpoints, of the time until the context's deadline if that is less.
 	AttemptTimeout time.Duration
 
 	// BackoffMin is the first wait between attempts, doubled up to BackoffMax;
@@ -98,7 +110,6 @@ type RetryPolicy struct {
 func (cfg Config) withDefaults() (Config, error) {
 	setDuration(&cfg.Timeout, kv.RequestTimeoutDefault)
 	setDuration(&cfg.DialTimeout, DialTimeoutDefault)
-	setDuration(&cfg.Retry.AttemptTimeout, cfg.Timeout*2/5)
 	setDuration(&cfg.Retry.BackoffMin, BackoffMinDefault)
 	setDuration(&cfg.Retry.BackoffMax, max(BackoffMaxDefault, cfg.Retry.BackoffMin))
 	setDuration(&cfg.IdleConnTimeout, IdleConnTimeoutDefault)
@@ -117,6 +128,8 @@ func (cfg Config) withDefaults() (Config, error) {
 	switch {
 	case len(cfg.Endpoints) == 0:
 		return cfg, fmt.Errorf("client: no endpoints")
+	case cfg.EndpointsOnly && cfg.RouteToLeader:
+		return cfg, fmt.Errorf("client: EndpointsOnly and RouteToLeader exclude each other")
 	case cfg.Timeout < time.Millisecond || cfg.Timeout > kv.RequestTimeoutMax:
 		return cfg, fmt.Errorf("client: timeout %s: want 1ms to %s", cfg.Timeout, kv.RequestTimeoutMax)
 	case cfg.DialTimeout < 0 || cfg.IdleConnTimeout < 0 || cfg.Retry.AttemptTimeout < 0:

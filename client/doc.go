@@ -8,8 +8,8 @@
 //     earlier attempt may have been;
 //   - locks that are renewed in the background, and that no write outlives (Lock);
 //   - transactions that read, decide and write, and run again after a conflict (Transact);
-//   - iterators over ranges and, optionally, requests sent straight to the node that leads the
-//     key's shard.
+//   - the nearest endpoints, and requests sent straight to a node that has the key;
+//   - iterators over ranges.
 //
 // # Structure
 //
@@ -26,4 +26,6 @@
 //     itself gives a definite answer under the same key. An endpoint that refuses a later
 //     attempt proves nothing about an earlier one.
 //  3. No call outlives its deadline, whatever the endpoints do.
+//  4. A connection to an address from the shard map carries no request before it has proved which
+//     node it reaches (verify.go), except as Config.RouteToLeader describes.
 package client

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,12 @@ const (
 	asideMax = 5 * time.Second
 )
 
+// An endpoint that fails slowly is put aside for a multiple of the time that its failure cost.
+const (
+	asideSlowFactor = 8
+	asideSlowMax    = 10 * time.Second
+)
+
 // endpoint is one node as this client reaches it.
 type endpoint struct {
 	scheme string
@@ -23,6 +30,15 @@ type endpoint struct {
 	// from which one request at a time may try it.
 	asideUntil atomic.Int64
 	failures   atomic.Int32 // in a row
+	lost       atomic.Int64 // the time.Duration that the last failure took
+
+	distance  atomic.Int64 // the round trip as a time.Duration; 0 = not known
+	measureAt atomic.Int64 // Unix nanoseconds from which it is measured again
+
+	// Only for a learned endpoint that is verified:
+	own    *http.Transport // connects to the node is, and to no other server
+	is     identity
+	proven atomic.Bool // it has been reached
 }
 
 func newEndpoint(scheme, host string) *endpoint {
@@ -30,7 +46,8 @@ func newEndpoint(scheme, host string) *endpoint {
 }
 
 // usable reports whether to send a request to the endpoint. Once its penalty has expired, only
-// one caller per asideMin gets true, so that a dead node does not delay all callers at once.
+// one caller gets true for as long as the last failure took, so that a dead node does not delay all
+// callers at once.
 func (e *endpoint) usable(now time.Time) bool {
 	until := e.asideUntil.Load()
 	if until == 0 {
@@ -39,17 +56,21 @@ func (e *endpoint) usable(now time.Time) bool {
 	if now.UnixNano() < until {
 		return false
 	}
-	return e.asideUntil.CompareAndSwap(until, now.Add(asideMin).UnixNano())
+	return e.asideUntil.CompareAndSwap(until, now.Add(asideMin+time.Duration(e.lost.Load())).UnixNano())
 }
 
 // broken puts the endpoint aside.
-func (e *endpoint) broken(now time.Time) {
+func (e *endpoint) broken(now time.Time) { e.failed(now, 0) }
+
+// failed puts the endpoint aside after a failure that took the time lost.
+func (e *endpoint) failed(now time.Time, lost time.Duration) {
 	n := e.failures.Add(1)
 	wait := asideMax
 	if n < 7 {
 		wait = min(asideMin<<(n-1), asideMax)
 	}
-	e.asideUntil.Store(now.Add(wait).UnixNano())
+	e.lost.Store(int64(min(lost, asideSlowMax)))
+	e.asideUntil.Store(now.Add(max(wait, min(lost*asideSlowFactor, asideSlowMax))).UnixNano())
 }
 
 // works ends the pause after a failure.
@@ -82,7 +103,7 @@ func newEndpointSet(given []string) (*endpointSet, error) {
 	return s, nil
 }
 
-// pick returns the next usable endpoint in turn other than avoid. If none is usable, it returns
+// pick returns the nearest usable endpoints in turn, other than avoid. If none is usable, it returns
 // the one that will be usable first; avoid only if it is the only endpoint.
 func (s *endpointSet) pick(now time.Time, avoid *endpoint) *endpoint {
 	n := uint32(len(s.given))
@@ -90,8 +111,15 @@ func (s *endpointSet) pick(now time.Time, avoid *endpoint) *endpoint {
 		return s.given[0]
 	}
 	first := s.next.Add(1)
-	for i := range n {
-		if e := s.given[(first+i)%n]; e != avoid && e.usable(now) {
+	reach := s.reach(avoid)
+	near := make([]*endpoint, 0, 16)
+	for _, e := range s.given {
+		if e != avoid && e.rtt() <= reach && e.asideUntil.Load() <= now.UnixNano() {
+			near = append(near, e)
+		}
+	}
+	for i := range near {
+		if e := near[(first+uint32(i))%uint32(len(near))]; e.usable(now) {
 			return e
 		}
 	}
@@ -106,9 +134,13 @@ func (s *endpointSet) pick(now time.Time, avoid *endpoint) *endpoint {
 }
 
 // at returns the endpoint for an address learned from the cluster. It keeps at most limit of
-// them and returns nil beyond that.
-func (s *endpointSet) at(host string, limit int) *endpoint {
+// them and returns nil beyond that. With a verifier, a new endpoint connects only to the node is.
+func (s *endpointSet) at(host string, limit int, is identity, verifier *transport) *endpoint {
+	scheme := "http"
 	for _, e := range s.given {
+		if e.scheme == "https" {
+			scheme = e.scheme
+		}
 		if e.host == host {
 			return e
 		}
@@ -116,8 +148,15 @@ func (s *endpointSet) at(host string, limit int) *endpoint {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.learned[host]
+	if e != nil && e.is != is {
+		s.drop(e)
+		e = nil
+	}
 	if e == nil && len(s.learned) < limit {
-		e = newEndpoint(s.given[0].scheme, host)
+		e = newEndpoint(scheme, host)
+		if e.is = is; verifier != nil {
+			e.own = verifier.verifying(scheme, is)
+		}
 		s.learned[host] = e
 	}
 	return e
@@ -127,9 +166,16 @@ func (s *endpointSet) at(host string, limit int) *endpoint {
 func (s *endpointSet) forget(keep func(host string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for host := range s.learned {
+	for host, e := range s.learned {
 		if !keep(host) {
-			delete(s.learned, host)
+			s.drop(e)
 		}
+	}
+}
+
+func (s *endpointSet) drop(e *endpoint) {
+	delete(s.learned, e.host)
+	if e.own != nil {
+		e.own.CloseIdleConnections()
 	}
 }

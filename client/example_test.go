@@ -88,12 +88,12 @@ func ExampleClient_Put() {
 
 	for {
 		item, err := db.Get(ctx, "balance", client.ReadOptions{})
-		if err != nil {
+		if err != nil && !client.IsNotFound(err) {
 			log.Fatal(err)
 		}
 		n, _ := strconv.Atoi(string(item.Value))
 		doubled := []byte(strconv.Itoa(n * 2))
-		_, err = db.Put(ctx, "balance", doubled, client.PutOptions{IfMatch: item.Version})
+		_, err = db.Put(ctx, "balance", doubled, client.PutOptions{IfUnchanged: &item})
 		if client.IsConditionFailed(err) {
 			continue // another client changed it since the read
 		}
@@ -116,8 +116,8 @@ func ExampleClient_Watch() {
 	go func() {
 		_, _ = db.Put(ctx, "user/1", []byte("ann"), client.PutOptions{})
 	}()
-	since := kv.Version(0) // from now on
-	for change, err := range db.Watch(ctx, client.Watch{Prefix: "user/", Since: since}) {
+	since, cluster := kv.Version(0), "" // from now on
+	for change, err := range db.Watch(ctx, client.Watch{Prefix: "user/", Since: since, Cluster: cluster}) {
 		if err != nil {
 			log.Print(err)
 			break
@@ -126,7 +126,7 @@ func ExampleClient_Watch() {
 			fmt.Println(change.Type, change.Key, string(change.Value))
 		}
 		if !change.More {
-			since = change.Version // store it to continue here after a restart
+			since, cluster = change.Version, change.Cluster // store both to continue here after a restart
 		}
 	}
 }

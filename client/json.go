@@ -75,6 +75,12 @@ type itemFields struct {
 	ValueB64    []byte  `json:"value_b64"`
 	ContentType string  `json:"content_type"`
 	Expires     instant `json:"expires"`
+
+	Revision       int64       `json:"revision"`
+	CreateRevision int64       `json:"create_revision"`
+	Writes         int64       `json:"writes"`
+	Lease          decimal     `json:"lease"`
+	LeaseTTL       kv.Duration `json:"lease_ttl"`
 }
 
 func (w *wireItem) item() Item { return w.itemFields.item(kv.Version(w.Version)) }
@@ -86,6 +92,8 @@ func (w *itemFields) item(v kv.Version) Item {
 		Version:     v,
 		ContentType: w.ContentType,
 		Expires:     time.Time(w.Expires),
+
+		Revision: w.Revision, CreateRevision: w.CreateRevision, Writes: w.Writes, Lease: int64(w.Lease), LeaseTTL: time.Duration(w.LeaseTTL),
 	}
 }
 

@@ -21,6 +21,12 @@ type Item struct {
 	ContentType string
 	Expires     time.Time // zero: never
 	Served      Served    // of a single Get only
+
+	// In a keyspace. Get sets only Revision and Lease.
+	Revision, CreateRevision int64 // of the last put, and of the first
+	Writes                   int64 // puts since the key was created
+	Lease                    int64 // 0 = none
+	LeaseTTL                 time.Duration
 }
 
 // Served describes which node answered and how.
@@ -30,15 +36,25 @@ type Served struct {
 	Consistency kv.Consistency // "" for writes
 }
 
-// PutOptions qualify a write. At most one of IfMatch and IfAbsent.
+// PutOptions qualify a write. At most one of IfUnchanged, IfMatch and IfAbsent.
 type PutOptions struct {
 	TTL            time.Duration // 0 = the key does not expire
-	IfMatch        kv.Version    // write only if this is the key's version
+	IfMatch        kv.Version    // write only if this is the key's version; 0 = no condition
 	IfAbsent       bool          // write only if the key does not exist
 	Wait           time.Duration // with IfAbsent: how long to wait for the key to be removed; at most kv.RequestTimeoutMax
 	Waited         time.Duration // how long earlier calls have waited for it, which counts: the oldest waiter is the next
 	ContentType    string        // stored with the value
+	Lease          int64         // in a keyspace, instead of TTL: attach the key to this lease; 0 = none
 	IdempotencyKey string        // "" = one made for this call
+
+	// KeepExpiry leaves the expiry of a key that exists as it is, so TTL counts from the key's
+	// creation. The cluster needs kv.Level3.
+	KeepExpiry bool
+
+	// IfUnchanged writes only if the key is as Get returned it: at the same version, or still absent
+	// if Get did not find it. Prefer it to IfMatch, for which the version of a missing key means
+	// "no condition".
+	IfUnchanged *Item
 }
 
 // PutResult is the result of a put that was applied.
@@ -52,6 +68,14 @@ type PutResult struct {
 // Get reads one key. A key that does not exist is an error of which IsNotFound
 // is true.
 func (c *Client) Get(ctx context.Context, key string, o ReadOptions) (Item, error) {
+	if o == (ReadOptions{}) && c.routes != nil && c.cfg.Transport == nil {
+		defer c.combiner.gets.Add(-1)
+		if c.combiner.gets.Add(1) > combineFrom {
+			if item, ok, err := c.getCombined(ctx, key); ok {
+				return item, err
+			}
+		}
+	}
 	req := request{method: http.MethodGet, read: true, key: key, route: o.Consistency != kv.Stale}
 	if o == (ReadOptions{}) {
 		req.target = keyTarget(key, "")
@@ -63,6 +87,7 @@ func (c *Client) Get(ctx context.Context, key string, o ReadOptions) (Item, erro
 		return Item{}, err
 	}
 	item := Item{Key: key, Value: resp.body, Version: resp.version, ContentType: resp.contentType, Served: resp.served()}
+	item.Revision, item.Lease = resp.revision, resp.lease
 	if resp.expires != "" {
 		item.Expires = parseExpires(resp.expires)
 	}
@@ -98,14 +123,20 @@ func (r *response) served() Served {
 func (c *Client) Put(ctx context.Context, key string, value []byte, o PutOptions) (PutResult, error) {
 	req := request{
 		method: http.MethodPut, body: value, key: key, route: true,
-		contentType: o.ContentType, idempotencyKey: o.IdempotencyKey, ifMatch: etag(o.IfMatch), wait: o.Wait,
+		contentType: o.ContentType, idempotencyKey: o.IdempotencyKey, wait: o.Wait,
 	}
-	if o.IfAbsent {
-		req.ifNoneMatch = "*"
+	if err := req.require(o.IfUnchanged, o.IfMatch, o.IfAbsent); err != nil {
+		return PutResult{}, err
 	}
 	var query queryString
 	if o.TTL != 0 {
 		query.add("ttl", o.TTL.String())
+	}
+	if o.KeepExpiry {
+		query.add("keep_expiry", "true")
+	}
+	if o.Lease != 0 {
+		query.add("lease", strconv.FormatInt(o.Lease, 10))
 	}
 	if o.Wait != 0 {
 		query.add("wait", o.Wait.String())
@@ -124,17 +155,11 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, o PutOptions
 	}, nil
 }
 
-func etag(v kv.Version) string {
-	if v == 0 {
-		return ""
-	}
-	return `"` + v.String() + `"`
-}
-
 // DeleteOptions qualify a deletion.
 type DeleteOptions struct {
-	IfMatch        kv.Version // delete only if this is the key's version
+	IfMatch        kv.Version // delete only if this is the key's version; 0 = no condition
 	IdempotencyKey string
+	IfUnchanged    *Item // as in PutOptions
 }
 
 // DeleteResult is the result of a delete that was applied.
@@ -147,10 +172,11 @@ type DeleteResult struct {
 
 // Delete removes one key. That there was none is not an error.
 func (c *Client) Delete(ctx context.Context, key string, o DeleteOptions) (DeleteResult, error) {
-	return c.delete(ctx, request{
-		method: http.MethodDelete, target: keyTarget(key, ""), key: key, route: true,
-		ifMatch: etag(o.IfMatch), idempotencyKey: o.IdempotencyKey,
-	})
+	req := request{method: http.MethodDelete, target: keyTarget(key, ""), key: key, route: true, idempotencyKey: o.IdempotencyKey}
+	if err := req.require(o.IfUnchanged, o.IfMatch, false); err != nil {
+		return DeleteResult{}, err
+	}
+	return c.delete(ctx, req)
 }
 
 // DeletePrefix removes all keys with a prefix; it is not atomic. The server refuses the empty
@@ -196,8 +222,12 @@ func (c *Client) delete(ctx context.Context, req request) (DeleteResult, error) 
 
 // AddOptions qualify an addition.
 type AddOptions struct {
-	TTL            time.Duration
+	TTL            time.Duration // from now; 0 = the expiry stays as it is
 	IdempotencyKey string
+
+	// KeepExpiry leaves the expiry of a key that exists as it is, so TTL counts from the key's
+	// creation. The cluster needs kv.Level3.
+	KeepExpiry bool
 }
 
 // AddResult is the result of an addition that was applied.
@@ -215,6 +245,9 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, o AddOptions)
 	query := "op=add&delta=" + strconv.FormatInt(delta, 10)
 	if o.TTL != 0 {
 		query += "&ttl=" + o.TTL.String()
+	}
+	if o.KeepExpiry {
+		query += "&keep_expiry=true"
 	}
 	req := request{
 		method: http.MethodPost, target: keyTarget(key, query), key: key, route: true,
@@ -239,8 +272,9 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, o AddOptions)
 
 // TouchOptions qualify a Touch.
 type TouchOptions struct {
-	IfMatch        kv.Version // only if this is the key's version
+	IfMatch        kv.Version // only if this is the key's version; 0 = no condition
 	IdempotencyKey string
+	IfUnchanged    *Item // as in PutOptions
 }
 
 // TouchResult is the result of a touch that was applied.
@@ -254,9 +288,10 @@ type TouchResult struct {
 // Touch lets a key expire after ttl, or never if that is 0, and leaves its value and version as they
 // are. A key that does not exist is an error of which IsNotFound is true.
 func (c *Client) Touch(ctx context.Context, key string, ttl time.Duration, o TouchOptions) (TouchResult, error) {
-	req := request{
-		method: http.MethodPost, target: keyTarget(key, "op=touch&ttl="+ttl.String()), key: key, route: true,
-		ifMatch: etag(o.IfMatch), idempotencyKey: o.IdempotencyKey,
+	req := touchRequest(key, ttl)
+	req.idempotencyKey = o.IdempotencyKey
+	if err := req.require(o.IfUnchanged, o.IfMatch, false); err != nil {
+		return TouchResult{}, err
 	}
 	resp, err := c.do(ctx, &req)
 	if err != nil {
@@ -265,6 +300,10 @@ func (c *Client) Touch(ctx context.Context, key string, ttl time.Duration, o Tou
 	return TouchResult{
 		Version: resp.version, Expires: parseExpires(resp.expires), Replayed: resp.replayed, Served: resp.served(),
 	}, nil
+}
+
+func touchRequest(key string, ttl time.Duration) request {
+	return request{method: http.MethodPost, target: keyTarget(key, "op=touch&ttl="+ttl.String()), key: key, route: true}
 }
 
 // parseExpires reads the Quorate-Expires header; nonsense counts as never.

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
@@ -15,10 +17,15 @@ type Lock struct {
 	key     string
 	version kv.Version
 	ttl     time.Duration
+	grace   time.Duration
 
-	ctx  context.Context
+	// renewed is when the last successful renewal was sent; nil once the lock is known to be gone.
+	renewed atomic.Pointer[time.Time]
+
+	ctx  context.Context // the holder's
 	end  context.CancelCauseFunc
-	done chan struct{} // closed when keep has returned
+	stop context.CancelFunc // ends the renewals
+	done chan struct{}      // closed when keep has returned
 }
 
 // LockOptions qualify Client.Lock.
@@ -26,6 +33,10 @@ type LockOptions struct {
 	TTL   time.Duration // 15 s; how long others wait if the holder dies
 	Wait  time.Duration // how long to wait while another client holds the lock; 0 = not at all
 	Value []byte        // stored in the key: tells others who holds the lock
+
+	// Grace is the time that the holder needs to stop its work, at most half of TTL. If renewals fail,
+	// the lock's context ends this long before the lock can expire. Renewals continue until Release.
+	Grace time.Duration
 }
 
 // lockWait is how long one request waits for a lock. If its node dies without a word, the next one
@@ -40,26 +51,59 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 	if o.TTL == 0 {
 		o.TTL = 15 * time.Second
 	}
+	if o.Grace < 0 || o.Grace > 0 && o.Grace > o.TTL/2 {
+		return nil, fmt.Errorf("client: a grace period of %s: want 0 to half of the TTL of %s", o.Grace, o.TTL)
+	}
 	for began := time.Now(); ; {
 		sent := time.Now()
 		waited := sent.Sub(began).Truncate(time.Millisecond)
 		put, err := c.Put(ctx, key, o.Value, PutOptions{TTL: o.TTL, IfAbsent: true, Wait: min(max(o.Wait-waited, 0), lockWait), Waited: waited})
-		if err == nil && elapsed(sent) > o.TTL/3 {
-			// The lock began at some time since then. Renew it to know when it ends.
+		l := &Lock{client: c, key: key, version: put.Version, ttl: o.TTL, grace: o.Grace, done: make(chan struct{})}
+		// The lock began at some time since the request was sent. Renew it to know when it ends.
+		if err == nil && elapsed(sent) > l.interval() {
 			sent = time.Now()
-			_, err = c.Touch(ctx, key, o.TTL, TouchOptions{IfMatch: put.Version})
+			err = l.confirm(ctx)
 		}
 		if err == nil {
-			l := &Lock{client: c, key: key, version: put.Version, ttl: o.TTL, done: make(chan struct{})}
-			fence := string(appendEscaped(nil, key)) + "=" + etag(put.Version)
-			l.ctx, l.end = context.WithCancelCause(WithFence(ctx, fence))
-			go l.keep(sent)
+			l.start(ctx, sent)
 			return l, nil
 		}
 		if !IsConditionFailed(err) || time.Since(began) >= o.Wait {
 			return nil, err
 		}
 	}
+}
+
+// confirm renews a lock that was just acquired. If that takes longer than the TTL, the lock is of no use.
+func (l *Lock) confirm(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, l.ttl-l.grace)
+	defer cancel()
+	req := touchRequest(l.key, l.ttl)
+	req.ifMatch, req.urgent = etag(l.version), true
+	_, err := l.client.do(ctx, &req)
+	return err
+}
+
+// start begins to renew a lock that lasts for its TTL from the given time.
+func (l *Lock) start(ctx context.Context, from time.Time) {
+	l.renewed.Store(&from)
+	ctx = WithFence(ctx, string(appendEscaped(nil, l.key))+"="+etag(l.version))
+	l.ctx, l.end = context.WithCancelCause(ctx)
+	ctx, l.stop = context.WithCancel(ctx)
+	go l.keep(ctx)
+}
+
+// Version returns the lock's fencing token.
+func (l *Lock) Version() kv.Version { return l.version }
+
+// Deadline returns the earliest time at which the lock can expire. Each renewal moves it. It is the
+// zero time once the lock was released, or the cluster has reported it lost.
+func (l *Lock) Deadline() time.Time {
+	now, renewed := time.Now(), l.renewed.Load()
+	if renewed == nil {
+		return time.Time{}
+	}
+	return now.Add(l.ttl - elapsed(*renewed))
 }
 
 // Context returns a context that ends when the lock is lost or released. context.Cause returns why,
@@ -71,35 +115,76 @@ func (l *Lock) Context() context.Context { return l.ctx }
 // the lock was lost before, IsConditionFailed is true of it.
 func (l *Lock) Release(ctx context.Context) error {
 	l.end(errReleased)
+	l.stop()
 	<-l.done
+	l.renewed.Store(nil)
 	_, err := l.client.Delete(ctx, l.key, DeleteOptions{IfMatch: l.version})
 	return err
 }
 
-// keep renews the lock after each third of its time to live. That counts from when the last
-// successful renewal was sent, so this client knows the end of the lock before others do.
-func (l *Lock) keep(renewed time.Time) {
+// keep renews the lock until ctx ends or the lock is lost.
+func (l *Lock) keep(ctx context.Context) {
 	defer close(l.done)
-	for pause := l.ttl/3 - elapsed(renewed); ; {
-		if err := l.client.sleep(l.ctx, pause); err != nil {
+	defer l.stop()
+	var err error // of the last renewal
+	for pause := l.interval() - l.age(); ; {
+		if err := l.client.sleep(ctx, pause); err != nil {
 			l.end(err)
 			return
 		}
-		sent := time.Now()
-		ctx, cancel := context.WithTimeout(l.ctx, l.ttl-elapsed(renewed))
-		_, err := l.client.Touch(ctx, l.key, l.ttl, TouchOptions{}) // under the lock's own fence
-		cancel()
+		if err == nil || l.left() > 0 { // an attempt without time would only hide the reason
+			err = l.renew(ctx)
+		}
 		if err == nil {
-			renewed, pause = sent, l.ttl/3-elapsed(sent)
+			pause = l.interval() - l.age()
 			continue
 		}
-		left := l.ttl - elapsed(renewed)
-		if IsFenceLost(err) || left <= 0 {
-			l.end(err)
+		if IsFenceLost(err) {
+			l.renewed.Store(nil)
+		}
+		if l.left() <= 0 {
+			l.end(err) // the grace period begins, unless the lock is gone
+		}
+		if l.left() <= 0 { // now without the grace period
 			return
 		}
-		pause = min(left, l.ttl/10)
+		pause = min(l.left(), l.ttl/10)
 	}
+}
+
+// renew extends the lock. The new time counts from when the request was sent, so this client knows
+// the end of the lock before others do.
+func (l *Lock) renew(ctx context.Context) error {
+	sent := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, l.left())
+	defer cancel()
+	req := touchRequest(l.key, l.ttl) // under the lock's own fence, which ctx has
+	req.urgent = true
+	_, err := l.client.do(ctx, &req)
+	if err == nil {
+		l.renewed.Store(&sent)
+	}
+	return err
+}
+
+// interval returns the time between renewals. A grace period shortens the time in which a renewal
+// must succeed, and earlier renewals make up for half of that.
+func (l *Lock) interval() time.Duration { return l.ttl/3 - l.grace/2 }
+
+// age returns the time since the last successful renewal was sent; the whole TTL if the lock is gone.
+func (l *Lock) age() time.Duration {
+	if renewed := l.renewed.Load(); renewed != nil {
+		return elapsed(*renewed)
+	}
+	return l.ttl
+}
+
+// left returns the time until the lock's context must end, and after that until the lock can expire.
+func (l *Lock) left() time.Duration {
+	if l.ctx.Err() == nil {
+		return l.ttl - l.grace - l.age()
+	}
+	return l.ttl - l.age()
 }
 
 // elapsed returns how long ago t was. While a machine sleeps, one of its two clocks may stand still;
@@ -113,8 +198,12 @@ type fenceKey struct{}
 
 // WithFence returns a context for writes that are made under a lock. The cluster applies them only as
 // long as the lock is held; after that, IsFenceLost is true of their errors. fence is the content of a
-// Quorate-Fence header, such as 'quorate lock' passes to its command in QUORATE_FENCE.
+// Quorate-Fence header, such as 'quorate lock' passes to its command in QUORATE_FENCE. An empty
+// fence adds no condition.
 func WithFence(ctx context.Context, fence string) context.Context {
+	if fence == "" {
+		return ctx
+	}
 	if outer := Fence(ctx); outer != "" {
 		fence = outer + ", " + fence
 	}

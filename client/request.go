@@ -33,6 +33,13 @@ type request struct {
 	route bool
 	key   string
 
+	// anonymous requests carry no token.
+	anonymous bool
+
+	// urgent requests are retried within the context's deadline even at a single endpoint, which may
+	// be a load balancer with one node that hangs.
+	urgent bool
+
 	// pinned requests are about the endpoint itself: they go to it and nowhere else.
 	pinned *endpoint
 }
@@ -51,8 +58,11 @@ type response struct {
 	expires     string
 	shard       kv.ShardID
 	servedBy    string
+	cluster     string
 	consistency kv.Consistency
 	deleted     int // Quorate-Deleted
+	revision    int64
+	lease       int64
 	replayed    bool
 	retryAfter  time.Duration
 }

@@ -33,6 +33,9 @@ type attempt struct {
 }
 
 func (s *script) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.RequestURI() == "/livez" { // the client measures distances
+		return answer(200, "")(r)
+	}
 	s.mu.Lock()
 	n := len(s.seen)
 	s.seen = append(s.seen, attempt{

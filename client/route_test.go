@@ -148,12 +148,12 @@ func TestRouteForgetsNodes(t *testing.T) {
 	if got := len(c.endpoints.learned); got != 2 {
 		t.Errorf("%d nodes learned, want 2", got)
 	}
-	table := c.routeTable([]Node{{ID: "x", HTTPAddress: n.a.address()}}, nil)
+	table := c.routeTable("", []Node{{ID: "x", HTTPAddress: n.a.address()}}, nil)
 	if len(c.endpoints.learned) != 1 || table.find("k").ep != nil {
 		t.Errorf("learned %v", c.endpoints.learned)
 	}
 	for range routesNodesMax + 5 {
-		c.endpoints.at(time.Now().String(), 3)
+		c.endpoints.at(time.Now().String(), 3, identity{}, nil)
 	}
 	if len(c.endpoints.learned) != 3 {
 		t.Errorf("%d nodes, want no more than the limit", len(c.endpoints.learned))

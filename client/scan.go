@@ -96,6 +96,9 @@ func (c *Client) Page(ctx context.Context, r Range, cursor string) (Page, error)
 	if err != nil {
 		return Page{}, err
 	}
+	if page, ok := plainPage(resp.body); ok {
+		return page, nil
+	}
 	var body wirePage
 	if err := decodeBody(&resp, &body); err != nil {
 		return Page{}, c.garbled(&req, &resp, err)
@@ -179,13 +182,7 @@ func (c *Client) Query(ctx context.Context, q Query) (QueryResult, error) {
 	if err := decodeBody(&resp, &body); err != nil {
 		return QueryResult{}, c.garbled(&req, &resp, err)
 	}
-	out := QueryResult{Gets: make([]*Item, len(body.Gets))}
-	for i := range body.Gets {
-		if g := &body.Gets[i]; g.Found {
-			item := g.item()
-			out.Gets[i] = &item
-		}
-	}
+	out := QueryResult{Gets: getsOf(body.Gets)}
 	for i := range body.Ranges {
 		out.Ranges = append(out.Ranges, body.Ranges[i].page(i < len(q.Ranges) && q.Ranges[i].Reverse))
 	}
@@ -269,4 +266,16 @@ func encodeWord(s string) (text *string, b64 []byte) {
 type wireGet struct {
 	wireItem
 	Found bool `json:"found"`
+}
+
+// getsOf returns the items that were found, and nil for the others.
+func getsOf(gets []wireGet) []*Item {
+	out := make([]*Item, len(gets))
+	for i := range gets {
+		if g := &gets[i]; g.Found {
+			item := g.item()
+			out[i] = &item
+		}
+	}
+	return out
 }

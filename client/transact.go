@@ -100,7 +100,7 @@ func (tx *Tx) Delete(key string) { tx.Write(DeleteOp(key)) }
 func (tx *Tx) Write(op Op) {
 	r := reading{item: Item{Key: op.Key, Value: op.Value, ContentType: op.ContentType}}
 	switch {
-	case op.IfMatch != 0 || op.IfAbsent || op.Kind != OpPut && op.Kind != OpDelete:
+	case op.IfMatch != 0 || op.IfAbsent || op.IfUnchanged != nil || op.Kind != OpPut && op.Kind != OpDelete:
 		tx.fail(fmt.Errorf("client: a transaction writes with put and delete, without conditions: not %s of %q", op.Kind, op.Key))
 		return
 	case op.Kind == OpDelete:

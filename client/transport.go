@@ -64,7 +64,11 @@ func (t *transport) roundTrip(ctx context.Context, ep *endpoint, req *request, a
 	// connect, it returns that error, although the request was sent before.
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
-	answer, err := t.rt.RoundTrip(t.build(ctx, ep, req, at.server))
+	rt := t.rt
+	if ep.own != nil {
+		rt = ep.own
+	}
+	answer, err := rt.RoundTrip(t.build(ctx, ep, req, at.server))
 	if err != nil {
 		if t.own != nil && ctx.Err() != nil && !neverSent(err) && !connected.Load() {
 			err = &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()} // net/http gave up waiting for it
@@ -92,7 +96,9 @@ func (t *transport) build(ctx context.Context, ep *endpoint, req *request, serve
 			header[name] = []string{value}
 		}
 	}
-	set("Authorization", t.bearer)
+	if !req.anonymous {
+		set("Authorization", t.bearer)
+	}
 	set("Content-Type", req.contentType)
 	set("Accept", req.accept)
 	set("If-Match", req.ifMatch)
@@ -134,6 +140,7 @@ func responseFrom(a *http.Response) response {
 	resp.contentType = first("Content-Type")
 	resp.expires = first("Quorate-Expires")
 	resp.servedBy = first("Quorate-Served-By")
+	resp.cluster = first(headerCluster)
 	resp.consistency = kv.Consistency(first("Quorate-Consistency"))
 	resp.version = versionOf(first("Quorate-Version"), first("Etag"))
 	if v := first("Quorate-Shard"); v != "" {
@@ -142,6 +149,10 @@ func responseFrom(a *http.Response) response {
 	}
 	if v := first("Quorate-Deleted"); v != "" {
 		resp.deleted, _ = strconv.Atoi(v)
+	}
+	if v := first("Quorate-Revision"); v != "" {
+		resp.revision, _ = strconv.ParseInt(v, 10, 64)
+		resp.lease, _ = strconv.ParseInt(first("Quorate-Lease"), 10, 64)
 	}
 	resp.replayed = first("Quorate-Replayed") == "true"
 	resp.retryAfter = parseRetryAfter(first("Retry-After"))

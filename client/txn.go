@@ -1,11 +1,8 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"strconv"
 	"time"
 
@@ -77,8 +74,14 @@ type Op struct {
 	ContentType string        // put
 	TTL         time.Duration // put, add, touch; 0 = none
 	Delta       int64         // add
-	IfMatch     kv.Version    // in Txn.Then, a condition of the whole transaction; not in Txn.Else
+	IfMatch     kv.Version    // in Txn.Then, a condition of the whole transaction; not in Txn.Else; 0 = none
 	IfAbsent    bool          // as IfMatch
+	KeepExpiry  bool          // put, add: as in PutOptions
+	Lease       int64         // put, add: as in PutOptions
+
+	// IfUnchanged is as in PutOptions, and otherwise as IfMatch. The server refuses a batch in which
+	// a delete or a touch has an item that was not found.
+	IfUnchanged *Item
 }
 
 // PutOp, DeleteOp, AddOp, TouchOp and GetOp make the operations.
@@ -130,12 +133,21 @@ type OpResult struct {
 // Txn applies a transaction. If a guard is false and there is no Else, the error satisfies
 // IsConditionFailed.
 func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
-	req, err := post("/v1/txn", false, t.wire())
+	w, err := t.wire()
+	if err != nil {
+		return TxnResult{}, err
+	}
+	req, err := post("/v1/txn", false, w)
 	if err != nil {
 		return TxnResult{}, err
 	}
 	req.idempotencyKey = t.IdempotencyKey
 	req.key, req.route = t.firstKey()
+	return c.txn(ctx, req, &t)
+}
+
+// txn sends a transaction. It needs the kinds of t's operations to decode their results.
+func (c *Client) txn(ctx context.Context, req request, t *Txn) (TxnResult, error) {
 	resp, err := c.do(ctx, &req)
 	if err != nil {
 		return TxnResult{}, err
@@ -163,9 +175,13 @@ func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
 // error is that of the whole request; if it is nil, single operations may still have failed. For all
 // or nothing, call Txn with the operations as Then.
 func (c *Client) Batch(ctx context.Context, ops []Op) ([]OpResult, error) {
+	encoded, err := wireOps(ops)
+	if err != nil {
+		return nil, err
+	}
 	in := struct {
 		Ops []wireOp `json:"ops"`
-	}{wireOps(ops)}
+	}{encoded}
 	req, err := post("/v1/batch", false, in)
 	if err != nil {
 		return nil, err
@@ -223,6 +239,8 @@ type wireOp struct {
 	Delta       *integer `json:"delta,omitempty"`
 	IfMatch     string   `json:"if_match,omitempty"`
 	IfAbsent    bool     `json:"if_absent,omitempty"`
+	KeepExpiry  bool     `json:"keep_expiry,omitempty"`
+	Lease       integer  `json:"lease,omitempty"`
 }
 
 type wireTxn struct {
@@ -231,30 +249,49 @@ type wireTxn struct {
 	Else []wireOp    `json:"else,omitempty"`
 }
 
-func (t *Txn) wire() wireTxn {
-	w := wireTxn{Then: wireOps(t.Then), Else: wireOps(t.Else)}
+func (t *Txn) wire() (w wireTxn, err error) {
+	if w.Then, err = wireOps(t.Then); err != nil {
+		return w, err
+	}
 	for _, g := range t.If {
-		if g.UnchangedSince != 0 {
-			w.If = append(w.If, wireGuard{wireBounds: g.Range.bounds(), UnchangedSince: g.UnchangedSince.String()})
-			continue
+		w.If = append(w.If, g.wire())
+	}
+	for i, op := range t.Then {
+		// The API has if_absent only for operations that can create a key.
+		if op.IfUnchanged != nil && w.Then[i].IfAbsent && (op.Kind == OpDelete || op.Kind == OpTouch) {
+			w.Then[i].IfAbsent = false
+			w.If = append(w.If, IfAbsent(op.Key).wire())
 		}
-		out := wireGuard{Exists: g.Exists, AtLeast: (*integer)(g.AtLeast), AtMost: (*integer)(g.AtMost)}
-		out.Key, out.KeyB64 = api.Encode(g.Key)
-		if g.Version != 0 {
-			out.Version = g.Version.String()
-		}
-		if g.Value != nil {
-			out.Value, out.ValueB64 = api.Encode(g.Value)
-		}
-		w.If = append(w.If, out)
+	}
+	w.Else, err = wireOps(t.Else)
+	return w, err
+}
+
+// wire encodes every condition that is set, so that the server refuses a guard with several.
+func (g Guard) wire() wireGuard {
+	w := wireGuard{Exists: g.Exists, AtLeast: (*integer)(g.AtLeast), AtMost: (*integer)(g.AtMost)}
+	if g.UnchangedSince != 0 {
+		w.wireBounds, w.UnchangedSince = g.Range.bounds(), g.UnchangedSince.String()
+	} else {
+		w.Key, w.KeyB64 = api.Encode(g.Key)
+	}
+	if g.Version != 0 {
+		w.Version = g.Version.String()
+	}
+	if g.Value != nil {
+		w.Value, w.ValueB64 = api.Encode(g.Value)
 	}
 	return w
 }
 
-func wireOps(ops []Op) []wireOp {
+func wireOps(ops []Op) ([]wireOp, error) {
 	out := make([]wireOp, len(ops))
 	for i, op := range ops {
-		w := wireOp{Op: op.Kind, IfAbsent: op.IfAbsent}
+		cond, err := conditionOf(op.IfUnchanged, op.IfMatch, op.IfAbsent)
+		if err != nil {
+			return nil, err
+		}
+		w := wireOp{Op: op.Kind, IfAbsent: cond.absent, KeepExpiry: op.KeepExpiry, Lease: integer(op.Lease)}
 		w.Key, w.KeyB64 = api.Encode(op.Key)
 		if op.Kind == OpPut {
 			w.Value, w.ValueB64 = api.Encode(op.Value)
@@ -266,12 +303,12 @@ func wireOps(ops []Op) []wireOp {
 		if op.TTL != 0 || op.Kind == OpTouch {
 			w.TTL = op.TTL.String()
 		}
-		if op.IfMatch != 0 {
-			w.IfMatch = op.IfMatch.String()
+		if cond.version != 0 {
+			w.IfMatch = cond.version.String()
 		}
 		out[i] = w
 	}
-	return out
+	return out, nil
 }
 
 // wireOpResult is an operation's answer; in a batch it may be a problem instead.
@@ -321,69 +358,4 @@ func (w *wireOpResult) result(kind OpKind, r *OpResult) error {
 		r.Item = &item
 	}
 	return nil
-}
-
-// ParseTxn reads a transaction in the JSON form that POST /v1/txn takes.
-func ParseTxn(data []byte) (Txn, error) {
-	dec := json.NewDecoder(bytes.NewReader(data))
-	dec.DisallowUnknownFields()
-	var w wireTxn
-	if err := dec.Decode(&w); err != nil {
-		return Txn{}, fmt.Errorf("transaction: %w", err)
-	}
-	if _, err := dec.Token(); err != io.EOF {
-		return Txn{}, fmt.Errorf("transaction: more than one JSON value")
-	}
-	var t Txn
-	for i, g := range w.If {
-		guard, err := g.guard()
-		if err != nil {
-			return Txn{}, fmt.Errorf("transaction: if[%d]: %w", i, err)
-		}
-		t.If = append(t.If, guard)
-	}
-	var err error
-	if t.Then, err = parseOps("then", w.Then); err != nil {
-		return Txn{}, err
-	}
-	t.Else, err = parseOps("else", w.Else)
-	return t, err
-}
-
-func (w *wireGuard) guard() (Guard, error) {
-	g := Guard{
-		Key: api.Decode(w.Key, w.KeyB64), Exists: w.Exists, Value: api.DecodeBytes(w.Value, w.ValueB64),
-		AtLeast: (*int64)(w.AtLeast), AtMost: (*int64)(w.AtMost),
-		Range: Range{Prefix: api.Decode(w.Prefix, w.PrefixB64), Start: api.Decode(w.Start, w.StartB64), End: api.Decode(w.End, w.EndB64)},
-	}
-	var err error
-	if w.Version != "" {
-		g.Version, err = kv.ParseVersion(w.Version)
-	}
-	if w.UnchangedSince != "" && err == nil {
-		g.UnchangedSince, err = kv.ParseVersion(w.UnchangedSince)
-	}
-	return g, err
-}
-
-func parseOps(branch string, in []wireOp) ([]Op, error) {
-	var out []Op
-	for i, w := range in {
-		op := Op{Kind: w.Op, Key: api.Decode(w.Key, w.KeyB64), Value: api.DecodeBytes(w.Value, w.ValueB64), ContentType: w.ContentType, IfAbsent: w.IfAbsent}
-		var err error
-		if w.TTL != "" || w.Op == OpTouch { // a touch has to say so if the key is never to expire
-			op.TTL, err = kv.ParseDuration(w.TTL)
-		}
-		if w.Delta != nil {
-			op.Delta = int64(*w.Delta)
-		}
-		if err == nil && w.IfMatch != "" {
-			op.IfMatch, err = kv.ParseVersion(w.IfMatch)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("transaction: %s[%d]: %w", branch, i, err)
-		}
-		out = append(out, op)
-	}
-	return out, nil
 }

@@ -16,6 +16,13 @@ import (
 // every 5 s.
 const watchSilence = 15 * time.Second
 
+// watchPatience is how long a watch that is not current stays quiet between two marks that say so, and
+// between two attempts to find a node that is.
+const watchPatience = 5 * time.Second
+
+// headerCluster names the cluster that a version is from. Nodes of earlier releases ignore it.
+const headerCluster = "Quorate-Cluster"
+
 // Watch says what to watch: Keys, and the keys with Prefix or any of Prefixes, or else [Start, End).
 type Watch struct {
 	Keys       []string
@@ -31,6 +38,9 @@ type Watch struct {
 	// EventSnapshot comes first, then EventPut with Initial for each key, then EventSynced. If the
 	// changes are lost later, the state comes again.
 	Initial bool
+	// Cluster is WatchEvent.Cluster of the event that Since is from. Another cluster treats Since as
+	// expired. If it is "", a cluster recognises only versions from before its founding.
+	Cluster string
 }
 
 // WatchEventType is what a WatchEvent reports.
@@ -51,20 +61,22 @@ const (
 )
 
 // WatchEvent is a change of one key, or a mark. To continue later, store the Version of the latest
-// event without More or Initial, and pass it as Watch.Since.
+// event without More or Initial and its Cluster, and pass them as Watch.Since and Watch.Cluster.
 type WatchEvent struct {
 	Type     WatchEventType
 	Item                // of a deletion, only Key and Version
 	Previous kv.Version // the version that was replaced; 0 = the key did not exist
 	More     bool       // another change of the same transaction follows
 	Initial  bool       // not a change, but a part of the state
-	Waiting  string     // of a mark: the shard that delays all changes, "" if there is none
+	Waiting  string     // of a mark: why the watch is not current, "" if it is
+	Cluster  string     // the id of the cluster; "" if only nodes of earlier releases have answered
 }
 
 // Watch iterates over the changes of a range, over all shards, in the order of their versions. Each
-// comes once: if the node fails or the connection breaks, Watch continues at another node. It ends
-// with an error when ctx ends, and when a node refuses the watch. kv.CodeCursorExpired means that
-// changes above Since are no longer kept; read the range again.
+// comes once: if the node fails or is cut off, or the connection breaks, Watch continues at another
+// node. While no node can serve it, marks with Waiting say so. It ends with an error when ctx ends, and
+// when a node refuses the watch. kv.CodeCursorExpired means that changes above Since are no longer
+// kept, or that the cluster is another one than before; read the range again.
 func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[WatchEvent, error] {
 	return func(yield func(WatchEvent, error) bool) {
 		s := watching{c: c, watch: w, yield: yield}
@@ -79,6 +91,9 @@ func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[WatchEvent, error
 			}
 			if !s.err.Retryable || ctx.Err() != nil {
 				yield(WatchEvent{}, s.err)
+				return
+			}
+			if !s.reportOutage() {
 				return
 			}
 			if err := c.sleep(ctx, max(c.cfg.Retry.backoff(tries+1), s.err.RetryAfter)); err != nil {
@@ -99,56 +114,141 @@ type watching struct {
 	lines   int
 	part    WatchEvent // the latest event, if others of its version are missing
 	before  WatchEvent // part when the connection began
+	heard   time.Time  // when the caller last got an event
 	stopped bool       // by the caller
 	err     *Error
 }
 
-// once watches at one node until that ends, and sets err unless the caller has stopped.
-func (s *watching) once(ctx context.Context) {
-	now := time.Now()
-	req := request{method: http.MethodGet, target: s.target(), read: true, accept: "application/x-ndjson"}
-	if s.c.closed.Load() {
-		s.err = s.c.refusal(&req, kv.CodeUnavailable, errClosed.Error(), errClosed)
-		return
+// watchStream is the open response of one node.
+type watchStream struct {
+	ep      *endpoint
+	ctx     context.Context // ends with the stream
+	cancel  context.CancelFunc
+	silence *time.Timer // calls cancel
+	body    io.ReadCloser
+	lines   *json.Decoder
+	cluster string
+}
+
+func (w *watchStream) close() {
+	w.silence.Stop()
+	w.cancel()
+	if w.body != nil {
+		w.body.Close()
 	}
+}
+
+// once watches until no node serves the watch, and sets err unless the caller has stopped. If the node
+// waits for a shard, that may be its own fault. So once tries other nodes, and keeps the stream until one
+// of them answers.
+func (s *watching) once(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.c.life, cancel)()
-	silence := time.AfterFunc(s.c.cfg.Timeout, cancel)
-	defer silence.Stop()
-	ep := s.c.endpoints.pick(now, s.avoid)
-	s.avoid, s.before = ep, s.part
-	answer, err := s.c.transport.rt.RoundTrip(s.c.transport.build(ctx, ep, &req, s.c.cfg.Timeout))
-	if err != nil {
-		s.fail(ctx, ep, err)
+	stream := s.open(ctx, s.c.endpoints.pick(time.Now(), s.avoid))
+	if stream == nil {
 		return
 	}
-	defer answer.Body.Close()
+	defer func() { stream.close() }()
+	for tried := (time.Time{}); ; {
+		e, ok := s.next(stream)
+		if !ok {
+			return
+		}
+		if !s.take(e) {
+			s.stopped = true
+			return
+		}
+		if e.Waiting == "" || time.Since(tried) < watchPatience {
+			continue
+		}
+		if ep := s.c.endpoints.pick(time.Now(), stream.ep); ep != stream.ep {
+			if other := s.open(ctx, ep); other != nil {
+				stream.close()
+				stream = other
+			}
+		}
+		tried = time.Now()
+	}
+}
+
+// open begins the watch at a node. If that fails, it sets err and returns nil.
+func (s *watching) open(ctx context.Context, ep *endpoint) *watchStream {
+	req := request{method: http.MethodGet, target: s.target(), read: true, accept: "application/x-ndjson"}
+	if s.c.closed.Load() {
+		s.err = s.c.refusal(&req, kv.CodeUnavailable, errClosed.Error(), errClosed)
+		return nil
+	}
+	w := &watchStream{ep: ep}
+	w.ctx, w.cancel = context.WithCancel(ctx)
+	w.silence = time.AfterFunc(s.c.cfg.Timeout, w.cancel)
+	s.avoid = ep
+	r := s.c.transport.build(w.ctx, ep, &req, s.c.cfg.Timeout)
+	if s.watch.Since != 0 && s.watch.Cluster != "" {
+		r.Header.Set(headerCluster, s.watch.Cluster)
+	}
+	answer, err := s.c.transport.rt.RoundTrip(r)
+	if err != nil {
+		s.fail(w.ctx, ep, err)
+		w.close()
+		return nil
+	}
+	w.body = answer.Body
 	if answer.StatusCode != http.StatusOK {
 		resp := responseFrom(answer)
 		resp.body, _ = readBody(answer, s.c.cfg.ResponseBytesMax) // if it breaks off, the status counts
 		s.err = decodeProblem(resp.status, resp.body, true)
 		s.err.RetryAfter, s.err.Endpoint, s.err.Attempts = resp.retryAfter, ep.host, 1
-		return
+		w.close()
+		return nil
 	}
 	ep.works()
-	for lines := json.NewDecoder(answer.Body); ; {
-		var line wireEvent
-		if err := lines.Decode(&line); err != nil {
-			s.fail(ctx, ep, err)
-			return
-		}
-		silence.Reset(watchSilence)
-		if line.Error != nil {
-			s.err = line.Error.toError(http.StatusOK, true)
-			s.err.Version, s.err.Endpoint, s.err.Attempts = kv.Version(line.Error.Version), ep.host, 1
-			return
-		}
-		if !s.take(line.event()) {
-			s.stopped = true
-			return
-		}
+	s.before = s.part
+	w.lines, w.cluster = json.NewDecoder(answer.Body), answer.Header.Get(headerCluster)
+	return w
+}
+
+// next returns the next event of a stream. If there is none, it sets err.
+func (s *watching) next(w *watchStream) (WatchEvent, bool) {
+	var line wireEvent
+	w.silence.Reset(watchSilence)
+	err := w.lines.Decode(&line)
+	w.silence.Stop() // the caller may be slow
+	if s.avoid = w.ep; err != nil {
+		s.fail(w.ctx, w.ep, err)
+		return WatchEvent{}, false
 	}
+	if line.Error != nil {
+		s.err = line.Error.toError(http.StatusOK, true)
+		s.err.Version, s.err.Endpoint, s.err.Attempts = kv.Version(line.Error.Version), w.ep.host, 1
+		return WatchEvent{}, false
+	}
+	if w.cluster != "" || line.Type == EventSnapshot {
+		s.watch.Cluster = w.cluster
+	}
+	e := line.event()
+	e.Cluster = s.watch.Cluster
+	return e, true
+}
+
+// reportOutage passes on a mark with the latest error if no node has served the watch for a while. It
+// reports whether the caller wants more. A watch that has not begun, and one inside a snapshot or a
+// transaction, has no place for a mark.
+func (s *watching) reportOutage() bool {
+	if s.lines == 0 || time.Since(s.heard) < watchPatience || s.watch.Since == 0 || s.part.More {
+		return true
+	}
+	return s.pass(WatchEvent{
+		Type: EventMark, Item: Item{Version: s.watch.Since}, Cluster: s.watch.Cluster,
+		Waiting: "node " + s.err.Endpoint + ": " + string(s.err.Code),
+	})
+}
+
+// pass passes an event to the caller, and reports whether it wants more.
+func (s *watching) pass(e WatchEvent) bool {
+	more := s.yield(e, nil)
+	s.heard = time.Now()
+	return more
 }
 
 // take passes an event on, unless the caller got it from the connection before. It reports whether
@@ -159,7 +259,7 @@ func (s *watching) take(e WatchEvent) bool {
 		s.watch.Since, s.part, s.before = 0, WatchEvent{}, WatchEvent{}
 	}
 	if e.Initial || e.Type == EventSnapshot {
-		return s.yield(e, nil)
+		return s.pass(e)
 	}
 	if e.Version < s.before.Version || e.Version == s.before.Version && e.Type != EventMark && e.Key <= s.before.Key {
 		return true
@@ -169,7 +269,7 @@ func (s *watching) take(e WatchEvent) bool {
 	} else {
 		s.watch.Since, s.part = e.Version, WatchEvent{}
 	}
-	return s.yield(e, nil)
+	return s.pass(e)
 }
 
 // fail sets the error of a connection that broke.

@@ -30,6 +30,8 @@ func (f *fakeAccess) Table() (*access.Table, error) {
 	return f.table.Load(), f.err
 }
 
+func (f *fakeAccess) LastTable() *access.Table { return f.table.Load() }
+
 func (f *fakeAccess) setLocked(all []kv.Token) {
 	f.all = all
 	f.table.Store(access.NewTable(all, f.table.Load()))

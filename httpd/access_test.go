@@ -13,6 +13,7 @@ import (
 
 	"github.com/gorilla/mux"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -44,6 +45,13 @@ var routeCases = []routeCase{
 	{"write", "DELETE", "/v1/terraform/{state}", "/v1/terraform/app/tf", ""},
 	{"write", "LOCK", "/v1/terraform/{state}", "/v1/terraform/app/tf", `{"ID":"` + canary + `"}`},
 	{"write", "UNLOCK", "/v1/terraform/{state}", "/v1/terraform/app/tf", `{"ID":"` + canary + `"}`},
+	{"read", "GET", "/v1/keyspaces/{id}/leases", "/v1/keyspaces/k8s/leases", ""}, {"read", "HEAD", "/v1/keyspaces/{id}/leases", "/v1/keyspaces/k8s/leases", ""},
+	{"write", "POST", "/v1/keyspaces/{id}/leases", "/v1/keyspaces/k8s/leases?ttl=30s", ""},
+	{"read", "GET", "/v1/keyspaces/{id}/leases/{lease}", "/v1/keyspaces/k8s/leases/7", ""},
+	{"read", "HEAD", "/v1/keyspaces/{id}/leases/{lease}", "/v1/keyspaces/k8s/leases/7", ""},
+	{"write", "DELETE", "/v1/keyspaces/{id}/leases/{lease}", "/v1/keyspaces/k8s/leases/7", ""},
+	{"write", "POST", "/v1/keyspaces/{id}/leases/{lease}/renew", "/v1/keyspaces/k8s/leases/7/renew", ""},
+	{"load", "POST", "/v1/keyspaces/{id}/load", "/v1/keyspaces/k8s/load", `{"keys":[{"key_b64":"YXBwL2s=","revision":1,"create_revision":1,"writes":1}]}`},
 	{"view", "GET", "/v1/cluster", "/v1/cluster", ""}, {"view", "HEAD", "/v1/cluster", "/v1/cluster", ""},
 	{"view", "GET", "/v1/nodes", "/v1/nodes", ""}, {"view", "HEAD", "/v1/nodes", "/v1/nodes", ""},
 	{"view", "GET", "/v1/nodes/{id}", "/v1/nodes/one", ""}, {"view", "HEAD", "/v1/nodes/{id}", "/v1/nodes/one", ""},
@@ -58,7 +66,12 @@ var routeCases = []routeCase{
 	{"admin", "POST", "/v1/shards/{id}/transfer", "/v1/shards/2/transfer?to=two", ""},
 	{"view", "GET", "/v1/shards/{id}/recover", "/v1/shards/2/recover", ""}, {"view", "HEAD", "/v1/shards/{id}/recover", "/v1/shards/2/recover", ""},
 	{"admin", "POST", "/v1/shards/{id}/recover", "/v1/shards/2/recover?accept_loss=true", ""},
+	{"token", "GET", "/v1/keyspaces", "/v1/keyspaces", ""}, {"token", "HEAD", "/v1/keyspaces", "/v1/keyspaces", ""},
+	{"token", "GET", "/v1/keyspaces/{id}", "/v1/keyspaces/k8s", ""}, {"token", "HEAD", "/v1/keyspaces/{id}", "/v1/keyspaces/k8s", ""},
+	{"admin", "PUT", "/v1/keyspaces/{id}", "/v1/keyspaces/k8s", "{}"}, {"admin", "DELETE", "/v1/keyspaces/{id}", "/v1/keyspaces/k8s", ""},
 	{"admin", "POST", "/v1/rebalance", "/v1/rebalance?dry_run", ""},
+	{"admin", "POST", "/v1/upgrade/finalize", "/v1/upgrade/finalize", ""},
+	{"view", "GET", "/v1/check", "/v1/check", ""}, {"view", "HEAD", "/v1/check", "/v1/check", ""}, {"admin", "POST", "/v1/check", "/v1/check", ""},
 	{"view", "POST", "/v1/backups", "/v1/backups", ""},
 	{"view", "GET", "/v1/problems", "/v1/problems", ""}, {"view", "HEAD", "/v1/problems", "/v1/problems", ""},
 	{"view", "GET", "/v1/events", "/v1/events", ""}, {"view", "HEAD", "/v1/events", "/v1/events", ""},
@@ -66,6 +79,8 @@ var routeCases = []routeCase{
 	{"view", "GET", "/v1/operations/{id}", "/v1/operations/12", ""}, {"view", "HEAD", "/v1/operations/{id}", "/v1/operations/12", ""},
 	{"admin", "DELETE", "/v1/operations/{id}", "/v1/operations/12", ""},
 	{"view", "GET", "/v1/config", "/v1/config", ""}, {"view", "HEAD", "/v1/config", "/v1/config", ""},
+	{"view", "GET", "/v1/rules", "/v1/rules", ""}, {"view", "HEAD", "/v1/rules", "/v1/rules", ""},
+	{"admin", "PUT", "/v1/rules/{id}", "/v1/rules/eu", `{"prefix":"eu/"}`}, {"admin", "DELETE", "/v1/rules/{id}", "/v1/rules/eu", ""},
 	{"admin", "PUT", "/v1/config", "/v1/config", `{"replication_factor":3}`},
 	{"admin", "PATCH", "/v1/config", "/v1/config", `{"replication_factor":3}`},
 	{"admin", "GET", "/v1/tokens", "/v1/tokens", ""}, {"admin", "HEAD", "/v1/tokens", "/v1/tokens", ""},
@@ -88,6 +103,7 @@ var mayUse = map[string][]string{
 	"whole": {"reader", "writer", "admin"},
 	"view":  {"reader", "writer", "admin", "operator"},
 	"admin": {"admin", "operator"},
+	"load":  {"admin"},
 	"token": {"reader", "writer", "admin", "inside", "viewer", "elsewhere", "operator"},
 }
 
@@ -102,7 +118,7 @@ func TestEveryRouteHasACase(t *testing.T) {
 			if !slices.ContainsFunc(routeCases, func(c routeCase) bool { return c.method == m && c.route == e.route }) {
 				t.Errorf("%s %s is not in the table of routes: say there who may use it", m, e.route)
 			}
-			if e.find(m).needs == needUnsaid {
+			if e.find(m).needs == gateway.NeedUnsaid {
 				t.Errorf("%s %s does not say what it needs", m, e.route)
 			}
 		}
@@ -279,6 +295,13 @@ func TestANodeThatMayBeOutOfDateRefuses(t *testing.T) {
 		g.want(g.as("none", "GET", target, ""), 401)
 	}
 	g.want(g.as("admin", "GET", "/readyz", ""), 200)
+
+	// Metrics are needed most at such times.
+	g.want(g.as("elsewhere", "GET", "/metrics", ""), 200)
+	g.want(g.as("none", "GET", "/metrics", ""), 401)
+	for _, who := range []string{"wrong", "half", "revoked", "expired"} {
+		g.want(g.as(who, "GET", "/metrics", ""), 503, "unavailable")
+	}
 }
 
 func TestRateOfAToken(t *testing.T) {
@@ -376,15 +399,15 @@ func TestRevocationEndsAWait(t *testing.T) {
 	}
 }
 
-// TestOnlyGuardedReachesTheDataPlane holds invariant 7 by the source.
-func TestOnlyGuardedReachesTheDataPlane(t *testing.T) {
+// TestOnlyTheGatewayReachesTheDataPlane holds invariant 7 by the source.
+func TestOnlyTheGatewayReachesTheDataPlane(t *testing.T) {
 	files, err := os.ReadDir(".")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, f := range files {
 		name := f.Name()
-		if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || name == "guarded.go" {
+		if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 			continue
 		}
 		src, err := os.ReadFile(name)
@@ -392,7 +415,7 @@ func TestOnlyGuardedReachesTheDataPlane(t *testing.T) {
 			t.Fatal(err)
 		}
 		if strings.Contains(string(src), "opts.Data.") || strings.Contains(string(src), "opts.Data)") {
-			t.Errorf("%s reaches the data plane beside guarded", name)
+			t.Errorf("%s reaches the data plane beside the gateway", name)
 		}
 	}
 }

@@ -28,9 +28,6 @@ func (x *exchange) refused(code kv.Code, detail string) *kv.Error {
 // change checks a request without a body that changes the cluster. Call it after taking all
 // parameters.
 func (x *exchange) change() (Admin, error) {
-	if err := x.unrepeatable(); err != nil {
-		return nil, err
-	}
 	if err := x.plain(); err != nil {
 		return nil, err
 	}
@@ -38,14 +35,6 @@ func (x *exchange) change() (Admin, error) {
 		return nil, err
 	}
 	return x.admin()
-}
-
-// unrepeatable refuses an Idempotency-Key where it would not be honoured.
-func (x *exchange) unrepeatable() error {
-	if len(x.r.Header["Idempotency-Key"]) > 0 {
-		return invalid("Idempotency-Key: changes of the cluster take none; look at /v1/operations before you repeat one")
-	}
-	return nil
 }
 
 // replyWith answers with a document and a status.
@@ -68,7 +57,7 @@ func (x *exchange) locate(o *kv.Operation) {
 // node finds a node by its id or its name. Sixteen hexadecimal digits are an id;
 // anything else is looked for among the names first.
 func (x *exchange) node(word string) (*kv.NodeInfo, error) {
-	nodes, err := x.s.opts.Cluster.Nodes(x.ctx)
+	nodes, err := x.s.opts.Cluster.Nodes(x.ctx())
 	if err != nil {
 		return nil, x.notBegun(err)
 	}
@@ -151,7 +140,7 @@ func (s *Server) drainNode(on bool) func(*exchange) error {
 		if err != nil {
 			return err
 		}
-		if err := admin.Drain(x.ctx, n.ID, on); err != nil {
+		if err := admin.Drain(x.ctx(), n.ID, on); err != nil {
 			return err
 		}
 		return x.reply(struct {
@@ -168,7 +157,7 @@ func (s *Server) removeNode(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	o, err := admin.RemoveNode(x.ctx, n.ID)
+	o, err := admin.RemoveNode(x.ctx(), n.ID)
 	if err != nil {
 		return err
 	}
@@ -182,6 +171,9 @@ func (s *Server) splitShard(x *exchange) error {
 		return err
 	}
 	key, given, err := x.query.bytes("at", encoded)
+	if err == nil && !given {
+		key, given, err = x.query.bytes("key", encoded) // the deprecated name
+	}
 	if err != nil {
 		return err
 	}
@@ -189,14 +181,14 @@ func (s *Server) splitShard(x *exchange) error {
 		return invalid("query: at: a key has at least one byte; leave it out to split in the middle")
 	}
 	return x.shardOperation(func(admin Admin, shard kv.ShardID) (kv.Operation, error) {
-		return admin.Split(x.ctx, shard, key)
+		return admin.Split(x.ctx(), shard, key)
 	})
 }
 
 // mergeShard serves POST /v1/shards/{id}/merge.
 func (s *Server) mergeShard(x *exchange) error {
 	return x.shardOperation(func(admin Admin, shard kv.ShardID) (kv.Operation, error) {
-		return admin.Merge(x.ctx, shard)
+		return admin.Merge(x.ctx(), shard)
 	})
 }
 
@@ -214,7 +206,7 @@ func (s *Server) moveReplica(x *exchange) error {
 		return invalid("query: from and to are the same node")
 	}
 	return x.shardOperation(func(admin Admin, shard kv.ShardID) (kv.Operation, error) {
-		return admin.Move(x.ctx, shard, from, to)
+		return admin.Move(x.ctx(), shard, from, to)
 	})
 }
 
@@ -240,7 +232,7 @@ func (s *Server) getRemains(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	left, err := admin.Remains(x.ctx, shard)
+	left, err := admin.Remains(x.ctx(), shard)
 	if err != nil {
 		return err
 	}
@@ -261,7 +253,7 @@ func (s *Server) recoverShard(x *exchange) error {
 		return invalid("query: accept_loss=true is missing: writes may be lost, as GET says")
 	}
 	return x.shardOperation(func(admin Admin, shard kv.ShardID) (kv.Operation, error) {
-		return admin.Recover(x.ctx, shard, empty)
+		return admin.Recover(x.ctx(), shard, empty)
 	})
 }
 
@@ -275,7 +267,7 @@ func (s *Server) transferLeader(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	if err := admin.TransferLeader(x.ctx, shard, to); err != nil {
+	if err := admin.TransferLeader(x.ctx(), shard, to); err != nil {
 		return err
 	}
 	return x.reply(struct {
@@ -295,7 +287,7 @@ func (s *Server) rebalance(x *exchange) error {
 		return err
 	}
 	x.readOnly = dryRun
-	steps, o, err := admin.Rebalance(x.ctx, dryRun)
+	steps, o, err := admin.Rebalance(x.ctx(), dryRun)
 	if err != nil {
 		return err
 	}
@@ -307,4 +299,21 @@ func (s *Server) rebalance(x *exchange) error {
 	out.Operation = &op
 	x.locate(&o)
 	return x.replyWith(http.StatusAccepted, out)
+}
+
+// finalizeUpgrade serves POST /v1/upgrade/finalize.
+func (s *Server) finalizeUpgrade(x *exchange) error {
+	admin, err := x.change()
+	if err != nil {
+		return err
+	}
+	upgrader, ok := admin.(Upgrader)
+	if !ok {
+		return x.refused(kv.CodeConflict, "this node cannot raise the cluster's level")
+	}
+	level, err := upgrader.FinalizeUpgrade(x.ctx())
+	if err != nil {
+		return err
+	}
+	return x.reply(api.Finalized{Level: level})
 }

@@ -57,6 +57,14 @@ func (a *fakeAdmin) Drain(_ context.Context, n kv.NodeID, on bool) error {
 	return a.called("drain %s %t", n, on)
 }
 
+func (a *fakeAdmin) FinalizeUpgrade(context.Context) (kv.Level, error) {
+	return kv.Level3, a.called("finalize")
+}
+
+func (a *fakeAdmin) CheckData(_ context.Context, begin bool) ([]kv.NodeCheck, error) {
+	return []kv.NodeCheck{{Node: 0xa1, Name: "one", Running: true, BeganMs: 1700000000123, Bytes: 5, Shards: 2, Damage: []string{"bad"}}}, a.called("check %t", begin)
+}
+
 func (a *fakeAdmin) NoteBackup(context.Context) error { return a.called("backup") }
 
 func (a *fakeAdmin) RemoveNode(_ context.Context, n kv.NodeID) (kv.Operation, error) {
@@ -189,8 +197,11 @@ func TestAdminRoutes(t *testing.T) {
 		{"GET /v1/operations/12", 200, "operation 12", fmt.Sprintf(operationText, "move")},
 		{"DELETE /v1/operations/12", 200, "cancel 12", fmt.Sprintf(operationText, "move")},
 		{"POST /v1/backups", 204, "backup", ""},
+		{"POST /v1/check", 200, "check true", `{"nodes":[{"node":"00000000000000a1","name":"one","running":true,"began":"2023-11-14T22:13:20.123Z","bytes":5,"shards":2,"damage":["bad"]}]}`},
+		{"GET /v1/check", 200, "check false", `{"nodes":[{"node":"00000000000000a1","name":"one","running":true,"began":"2023-11-14T22:13:20.123Z","bytes":5,"shards":2,"damage":["bad"]}]}`},
+		{"POST /v1/upgrade/finalize", 200, "finalize", `{"level":3}`},
 		{"GET /v1/events", 200, "events 0 100", `{"events":[],"next":0}`},
-		{"GET /v1/config", 200, "config", `{"revision":7,"replication_factor":3,"dead_grace":"5m","history":"10m","backup_every":"0s","split_bytes":268435456,"split_load":5000,"merge_bytes":16777216,"auto_balance":true,"leader_zone":"","snapshot_rate":67108864,"moves_per_node":2,"moves_per_cluster":8}`},
+		{"GET /v1/config", 200, "config", `{"revision":7,"replication_factor":3,"dead_grace":"5m","history":"10m","backup_every":"0s","split_bytes":268435456,"split_load":5000,"merge_bytes":16777216,"auto_balance":true,"leader_zone":"","snapshot_rate":67108864,"moves_per_node":2,"moves_per_cluster":8,"auto_finalize":false}`},
 	} {
 		method, target, _ := strings.Cut(c.line, " ")
 		got := r.want(r.do(method, target, ""), c.status)

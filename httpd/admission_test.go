@@ -9,9 +9,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -21,7 +21,7 @@ func (r *rig) dialFrom(ip string) *conn {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}, Timeout: 5 * time.Second}
 	c, err := d.Dial("tcp", r.addr)
 	if err != nil {
-		r.t.Skipf("no address but 127.0.0.1 on this system: %v", err)
+		sample.Unavailable(r.t, "no address but 127.0.0.1 on this system: %v", err)
 	}
 	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		r.t.Fatal(err)
@@ -96,73 +96,8 @@ func TestPlacesAreGivenBack(t *testing.T) {
 	last.write(getK).answer("GET")
 	_ = last.Close()
 	waitFor(t, func() bool { inside, reserved, _ := r.server.Connections(); return inside+reserved == 0 })
-	r.server.admission.mu.Lock()
-	defer r.server.admission.mu.Unlock()
-	if n := len(r.server.admission.places) + len(r.server.admission.clients); n != 0 {
-		t.Errorf("%d places and clients are left", n)
-	}
-}
-
-// fakeConn is a connection from an address, which may be closed.
-type fakeConn struct {
-	net.Conn
-	addr   net.Addr
-	closed bool
-}
-
-func (c *fakeConn) RemoteAddr() net.Addr { return c.addr }
-
-// Close notes it.
-func (c *fakeConn) Close() error { c.closed = true; return nil }
-
-func connFrom(ip string) *fakeConn {
-	return &fakeConn{addr: &net.TCPAddr{IP: net.ParseIP(ip), Port: 9}}
-}
-
-// In the reserve the oldest connection is closed, but only after a while, and one address
-// cannot displace others.
-func TestReserveGivesWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := Limits{Connections: 1, ConnectionsPerClient: 1, ConnectionsReserve: 8}
-		l.setDefaults()
-		d := admission{limits: &l}
-		mine := []*fakeConn{connFrom("10.0.0.1"), connFrom("10.0.0.1"), connFrom("10.0.0.1")}
-		for i, c := range mine {
-			if !d.admit(c) {
-				t.Fatalf("connection %d was refused", i)
-			}
-		}
-		other := connFrom("10.0.0.2")
-		if !d.admit(other) {
-			t.Fatal("another address was refused")
-		}
-		if d.admit(connFrom("10.0.0.1")) {
-			t.Fatal("a third in the reserve")
-		}
-		time.Sleep(reserveLife) // virtual
-		if !d.admit(connFrom("10.0.0.1")) || !mine[1].closed || mine[2].closed || mine[0].closed || other.closed {
-			t.Errorf("the oldest of the reserve was to give way: %v %v %v %v", mine[0].closed, mine[1].closed, mine[2].closed, other.closed)
-		}
-		if inside, reserved, refused := d.figures(); inside != 1 || reserved != 3 || refused != 1 {
-			t.Errorf("%d inside, %d reserved, %d refused", inside, reserved, refused)
-		}
-		d.leave(mine[1]) // again
-		if inside, reserved, _ := d.figures(); inside != 1 || reserved != 3 {
-			t.Errorf("%d inside, %d reserved", inside, reserved)
-		}
-	})
-}
-
-func TestNetworkOf(t *testing.T) {
-	for ip, want := range map[string]string{
-		"10.1.2.3": "10.1.2.3/32", "::ffff:10.1.2.3": "10.1.2.3/32", "2001:db8:1:2:3::4": "2001:db8:1:2::/64", "fe80::1": "fe80::/64",
-	} {
-		if got := networkOf(&net.TCPAddr{IP: net.ParseIP(ip), Zone: ""}); got.String() != want {
-			t.Errorf("%s: %s, want %s", ip, got, want)
-		}
-	}
-	if got := networkOf(&net.UnixAddr{Name: "x"}); got.IsValid() {
-		t.Errorf("a socket in the file system: %s", got)
+	if n := r.server.gateway.Figures().Clients; n != 0 {
+		t.Errorf("%d clients are left", n)
 	}
 }
 
@@ -212,7 +147,7 @@ func TestBodyBytesPerAddress(t *testing.T) {
 	r := newRig(t, func(o *Options) { o.Limits.BodyBytesPerClient = 100 << 10 })
 	r.want(r.do("PUT", keyPrefix+"k", strings.Repeat("v", 110<<10)), 429, "overloaded", "not-applied")
 	r.want(r.do("PUT", keyPrefix+"k", strings.Repeat("v", 90<<10)), 201)
-	waitFor(t, func() bool { return r.server.bodies.n.Load() == 0 })
+	waitFor(t, func() bool { return r.server.gateway.Figures().BodyBytes == 0 })
 }
 
 // Clients that do not read large answers hold their bytes, which are limited.
@@ -228,8 +163,9 @@ func TestSlowReadersHoldBoundedBytes(t *testing.T) {
 		}
 		slow = append(slow, c.write(getK))
 	}
-	waitFor(t, func() bool { return r.server.answers.n.Load() == 3*size })
-	if a := r.dialFrom("127.0.0.2").write(getK).answer("GET"); a.status != 429 || !strings.Contains(a.body, "answers") {
+	waitFor(t, func() bool { return r.server.gateway.Figures().AnswerBytes == 3*size })
+	const impatient = "GET /v1/kv/k HTTP/1.1\r\nHost: x\r\nQuorate-Timeout: 100ms\r\n\r\n"
+	if a := r.dialFrom("127.0.0.2").write(impatient).answer("GET"); a.status != 429 || !strings.Contains(a.body, "answers") {
 		t.Errorf("a fourth: %d %.200s", a.status, a.body)
 	}
 	if a := r.dialFrom("127.0.0.3").write(getK).answer("GET"); a.status != 200 || len(a.body) != size {
@@ -242,40 +178,7 @@ func TestSlowReadersHoldBoundedBytes(t *testing.T) {
 		c.write(getK) // the connection is good for more
 		_ = c.Close()
 	}
-	waitFor(t, func() bool { return r.server.answers.n.Load() == 0 })
-}
-
-// Pages get shorter as more of them are created concurrently, until there is no space.
-func TestPagesShareWhatIsFree(t *testing.T) {
-	s := New(Options{Data: newFakeData(), Cluster: &fakeCluster{}, Health: &fakeHealth{}, Limits: Limits{AnswerBytesInFlight: 16 << 20, AnswerBytesPerClient: 16 << 20}})
-	x := &exchange{s: s}
-	if n := x.takePage(kv.ScanBytesMax); n != 2<<20 {
-		t.Fatalf("the first has %d bytes", n)
-	}
-	last := int64(2 << 20)
-	for page := range 100 {
-		n := x.takePage(kv.ScanBytesMax)
-		if n > last || n < pageBytesLeast {
-			t.Fatalf("page %d has %d bytes after one of %d", page, n, last)
-		}
-		last = n
-	}
-	if last != pageBytesLeast || x.share.answers > 16<<20 {
-		t.Errorf("the last has %d bytes, of %d in all", last, x.share.answers)
-	}
-	if n := x.takePage(1000); n != 1000 {
-		t.Errorf("a small one: %d", n)
-	}
-	if err := x.settlePage(0, 100); err != nil || x.share.answers != 100 || s.answers.n.Load() != 100 {
-		t.Errorf("%v: %d bytes are held of a page of 100", err, x.share.answers)
-	}
-	if err := x.settlePage(100, 17<<20); kv.CodeOf(err) != kv.CodeOverloaded {
-		t.Errorf("a page larger than all that there is: %v", err)
-	}
-	x.endShare()
-	if n := s.answers.n.Load(); n != 0 {
-		t.Errorf("%d bytes are still held", n)
-	}
+	waitFor(t, func() bool { return r.server.gateway.Figures().AnswerBytes == 0 })
 }
 
 // The control plane's places do not suffice to keep probes out.

@@ -28,7 +28,7 @@ func (s *Server) getAudit(x *exchange) error {
 		}
 		q.Node = n.ID
 	}
-	page, err := s.opts.Audit.Audit(x.ctx, q)
+	page, err := s.opts.Audit.Audit(x.ctx(), q)
 	if err != nil {
 		return err
 	}

@@ -2,10 +2,10 @@ package httpd
 
 import (
 	"bytes"
-	"context"
 	"net/http"
 	"strconv"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -64,7 +64,7 @@ func parseBatch(body []byte, ndjson bool) (txns []*kvpb.Txn, atomic bool, err er
 }
 
 // applyTogether is Batch, but applies all operations in one transaction, or returns an error.
-func (g guarded) applyTogether(ctx context.Context, txns []*kvpb.Txn, id *kvpb.RequestID) ([]kv.BatchResult, error) {
+func (x *exchange) applyTogether(txns []*kvpb.Txn, terms gateway.Write) ([]kv.BatchResult, error) {
 	all := &kvpb.Txn{}
 	var opOf []int // of each guard
 	for i, txn := range txns {
@@ -74,7 +74,7 @@ func (g guarded) applyTogether(ctx context.Context, txns []*kvpb.Txn, id *kvpb.R
 			opOf = append(opOf, i)
 		}
 	}
-	written, err := g.Txn(ctx, all, id)
+	written, err := x.gate.Txn(all, terms)
 	if err != nil {
 		return nil, err
 	}
@@ -113,15 +113,15 @@ func (s *Server) runBatch(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	id, err := x.requestID(body)
+	terms, err := x.writeTerms(body)
 	if err != nil {
 		return err
 	}
-	apply := x.data().Batch
+	apply := x.gate.Batch
 	if atomic {
-		apply = x.data().applyTogether
+		apply = x.applyTogether
 	}
-	results, err := apply(x.ctx, txns, id)
+	results, err := apply(txns, terms)
 	if err != nil {
 		return err
 	}

@@ -30,14 +30,14 @@ func (d *instantData) Txn(context.Context, *kvpb.Txn, *kvpb.RequestID) (kv.Writt
 	return d.written, nil
 }
 
-func newInstant() *Server {
+func newInstant(tokens Access) *Server {
 	served := kv.Served{Shard: testShard, Node: testNode, Consistency: kv.Linearizable}
 	item := &kvpb.Item{Key: []byte("user/1234567890"), Value: bytes.Repeat([]byte("v"), 100), Version: 1 << 60}
 	d := &instantData{reading: kv.Reading{Item: item, Served: served}}
 	served.Consistency = ""
 	d.written = kv.Written{Served: served, Result: &kvpb.TxnResult{Status: kvpb.Status_STATUS_OK, Succeeded: true, Version: 1 << 60,
 		Ops: []*kvpb.OpResult{{Found: true}}}}
-	return New(Options{Data: d, Cluster: &fakeCluster{}, AllowedHosts: testHosts, Health: &fakeHealth{}, Self: testNode})
+	return New(Options{Data: d, Access: tokens, Cluster: &fakeCluster{}, AllowedHosts: testHosts, Health: &fakeHealth{}, Self: testNode})
 }
 
 // discard is the cheapest ResponseWriter.
@@ -56,7 +56,7 @@ type rewind struct{ bytes.Reader }
 func (*rewind) Close() error { return nil }
 
 func BenchmarkGet(b *testing.B) {
-	s := newInstant()
+	s := newInstant(nil)
 	r := httptest.NewRequest("GET", keyPrefix+"user/1234567890", nil)
 	w := &discard{h: http.Header{}}
 	b.ReportAllocs()
@@ -68,9 +68,8 @@ func BenchmarkGet(b *testing.B) {
 
 // BenchmarkGetWithToken is BenchmarkGet where tokens are asked for.
 func BenchmarkGetWithToken(b *testing.B) {
-	s := newInstant()
 	tokens := &fakeAccess{}
-	s.opts.Access = tokens
+	s := newInstant(tokens)
 	text, _ := tokens.token(kv.TokenOrder{Grants: []kv.Grant{{Role: kv.RoleReader, Prefix: []byte("user/")}}})
 	r := httptest.NewRequest("GET", keyPrefix+"user/1234567890", nil)
 	r.Header.Set("Authorization", "Bearer "+text)
@@ -83,7 +82,7 @@ func BenchmarkGetWithToken(b *testing.B) {
 }
 
 func BenchmarkPut(b *testing.B) {
-	s := newInstant()
+	s := newInstant(nil)
 	value := bytes.Repeat([]byte("v"), 100)
 	body := &rewind{}
 	r := httptest.NewRequest("PUT", keyPrefix+"user/1234567890", nil)
@@ -100,7 +99,7 @@ func BenchmarkPut(b *testing.B) {
 // BenchmarkLoopback measures GET over real connections with net/http on both
 // sides: how much of a request the edge is.
 func BenchmarkLoopback(b *testing.B) {
-	srv := httptest.NewServer(newInstant())
+	srv := httptest.NewServer(newInstant(nil))
 	defer srv.Close()
 	client := srv.Client()
 	b.ReportAllocs()
@@ -141,7 +140,7 @@ func BenchmarkParseBatch(b *testing.B) {
 func BenchmarkConnection(b *testing.B) {
 	for path, extra := range bothPaths {
 		b.Run(path, func(b *testing.B) {
-			s := newInstant()
+			s := newInstant(nil)
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				b.Fatal(err)

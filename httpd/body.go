@@ -11,12 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 )
-
-// bodyBytesFirst is allocated for a body before any of it has arrived. It is small, because
-// declaring a length costs the sender nothing.
-const bodyBytesFirst = 64 << 10
 
 // readBody reads the whole body within limit bytes (invariant 1). The caller owns
 // the result.
@@ -28,17 +25,11 @@ func (x *exchange) readBody(limit int64) ([]byte, error) {
 	if declared == 0 {
 		return nil, nil
 	}
-	rc := http.NewResponseController(x.w)
-	// A body that trickles in may not hold its place beyond the deadline. Writers
-	// without deadlines occur in tests only.
-	if err := rc.SetReadDeadline(x.deadline); err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return nil, invalid("the body cannot be read")
+	whole := declared
+	if declared < 0 {
+		whole = limit + 1
 	}
-	size := declared
-	if declared < 0 || declared > bodyBytesFirst {
-		size = bodyBytesFirst
-	}
-	buf, err := x.grow(nil, size)
+	buf, err := x.grow(nil, min(whole, gateway.BodyBytesFirst), whole)
 	if err != nil {
 		return nil, err
 	}
@@ -57,36 +48,42 @@ func (x *exchange) readBody(limit int64) ([]byte, error) {
 			return nil, bodyError(err, limit)
 		}
 		if len(buf) == cap(buf) {
-			next := min(2*int64(cap(buf)), limit+1)
-			if declared > 0 {
-				next = min(next, declared)
-			}
-			if buf, err = x.grow(buf, next); err != nil {
+			if buf, err = x.grow(buf, min(2*int64(cap(buf)), whole), whole); err != nil {
 				return nil, err
 			}
 		}
 	}
 	// The rest of the request needs no read deadline: the connection is watched
-	// for the client going away. Where it is not supported none was set.
-	if err := rc.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return nil, invalid("the body cannot be read")
+	// for the client going away.
+	if err := x.setReadDeadline(time.Time{}); err != nil {
+		return nil, err
 	}
-	return buf, nil
+	return buf, x.checkDigests(buf)
 }
 
-// grow moves a body into a larger buffer, against the server's byte budget.
-func (x *exchange) grow(buf []byte, size int64) ([]byte, error) {
-	more := size - int64(cap(buf))
-	if no := x.await(x.ctx, size-max(paceFree, int64(cap(buf)))); no != nil {
-		no.close = true // the unread rest of the body blocks the connection
-		return nil, no
+// setReadDeadline keeps a body that trickles in from holding its place for ever. Writers without
+// deadlines occur in tests only.
+func (x *exchange) setReadDeadline(deadline time.Time) error {
+	if err := http.NewResponseController(x.w).SetReadDeadline(deadline); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return invalid("the body cannot be read")
 	}
-	if !x.takeBody(more) {
-		p := refusal(kv.CodeOverloaded, "too many bytes of request bodies are held at this node")
-		p.close = true
+	return nil
+}
+
+// grow moves a body of at most whole bytes into a larger buffer, which the client has to fill by the
+// request's deadline. It waits for room in the server's byte budget.
+func (x *exchange) grow(buf []byte, size, whole int64) ([]byte, error) {
+	if whole > gateway.BodyBytesFirst {
+		// The connection has to outlast the wait. If that cannot be set, reading the body fails.
+		rc, waited := http.NewResponseController(x.w), time.Now().Add(gateway.BodyWaitMax)
+		_, _ = rc.SetReadDeadline(waited.Add(readTimeout)), rc.SetWriteDeadline(waited.Add(writeTimeout))
+	}
+	if err := x.gate.HoldBody(gateway.Body{Have: int64(cap(buf)), Size: size, Whole: whole, Declared: x.r.ContentLength >= 0}); err != nil {
+		p := asProblem(err, false)
+		p.close = true // the unread rest of the body blocks the connection
 		return nil, p
 	}
-	return append(make([]byte, 0, size), buf...), nil
+	return append(make([]byte, 0, size), buf...), x.setReadDeadline(x.gate.Deadline())
 }
 
 const (

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -23,6 +24,7 @@ type tagList struct {
 	given    bool
 	any      bool
 	versions []uint64
+	weak     []uint64 // the versions of weak tags that do not count
 }
 
 // parseTags reads a header's lines as one list. Weak tags count only if weak is
@@ -64,6 +66,8 @@ func parseTags(name string, lines []string, weak bool) (tagList, error) {
 		}
 		if v, err := kv.ParseVersion(tag); err == nil && (weak || !isWeak) {
 			list.versions = append(list.versions, uint64(v))
+		} else if err == nil {
+			list.weak = append(list.weak, uint64(v))
 		}
 	}
 	if tags == 0 {
@@ -75,11 +79,21 @@ func parseTags(name string, lines []string, weak bool) (tagList, error) {
 // has reports whether a version is in the list.
 func (l *tagList) has(v kv.Version) bool { return l.any || slices.Contains(l.versions, uint64(v)) }
 
+// weakHint explains why If-Match is false although it names the current version. It returns "" in all
+// other cases.
+func (l *tagList) weakHint(current kv.Version) string {
+	if l.has(current) || !slices.Contains(l.weak, uint64(current)) {
+		return ""
+	}
+	return `; a weak tag (W/) never matches, and a proxy that compresses responses makes tags weak: send If-Match: "` +
+		current.String() + `"`
+}
+
 // conditions are the preconditions of one request.
 type conditions struct{ match, noneMatch tagList }
 
-// conditions reads the preconditions that apply to entity tags. Those on dates
-// are ignored, as RFC 9110 requires of servers without modification dates.
+// conditions reads the preconditions that apply to entity tags. Reads ignore those
+// on dates, as RFC 9110 requires of servers without modification dates.
 func (x *exchange) conditions() (conditions, error) {
 	var c conditions
 	im, inm := x.r.Header["If-Match"], x.r.Header["If-None-Match"]
@@ -117,4 +131,9 @@ func (c *conditions) guards(dst []*kvpb.Guard, key []byte) []*kvpb.Guard {
 		dst = append(dst, g)
 	}
 	return dst
+}
+
+// seen returns what the client has of a key. One that names no version has none.
+func (c *conditions) seen() gateway.Seen {
+	return gateway.Seen{Exists: c.noneMatch.given, Any: c.noneMatch.any, Versions: c.noneMatch.versions}
 }

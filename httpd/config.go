@@ -29,7 +29,7 @@ func (s *Server) getConfig(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	c, err := admin.Config(x.ctx)
+	c, err := admin.Config(x.ctx())
 	if err != nil {
 		return err
 	}
@@ -44,9 +44,6 @@ func (s *Server) putConfig(x *exchange) error { return s.changeConfig(x, true) }
 func (s *Server) patchConfig(x *exchange) error { return s.changeConfig(x, false) }
 
 func (s *Server) changeConfig(x *exchange, whole bool) error {
-	if err := x.unrepeatable(); err != nil {
-		return err
-	}
 	if err := x.plain(); err != nil {
 		return err
 	}
@@ -106,7 +103,7 @@ func (x *exchange) configBody(whole bool) ([]byte, error) {
 func (x *exchange) setConfig(admin Admin, body []byte, tags tagList) (kv.ClusterConfig, error) {
 	conditional := tags.given && !tags.any
 	for try := 1; ; try++ {
-		now, err := admin.Config(x.ctx)
+		now, err := admin.Config(x.ctx())
 		if err != nil {
 			return now, x.notBegun(err)
 		}
@@ -122,14 +119,14 @@ func (x *exchange) setConfig(admin Admin, body []byte, tags tagList) (kv.Cluster
 		if err := next.Validate(); err != nil {
 			return next, invalid(err.Error())
 		}
-		next, err = admin.SetConfig(x.ctx, next)
+		next, err = admin.SetConfig(x.ctx(), next)
 		if err == nil || conditional || kv.CodeOf(err) != kv.CodeConditionFailed || try == configTries {
 			return next, err
 		}
 		pause := time.NewTimer(configPause)
 		select {
 		case <-pause.C:
-		case <-x.ctx.Done():
+		case <-x.ctx().Done():
 			pause.Stop()
 			return next, err
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -20,10 +21,12 @@ import (
 //	4 bytes  CRC-32C of all before
 //
 // so that a cursor that was cut, changed, or made by another scan is refused. It grants
-// nothing: a client that forges one could as well ask for the range.
+// nothing: a client that forges one could as well ask for the range. Format 1 has no version.
 const (
-	cursorFormat   = 2
-	cursorOverhead = 1 + 8 + 8 + 4
+	cursorFormat        = 2
+	cursorOverhead      = 1 + 8 + 8 + 4
+	cursorFormatFirst   = 1
+	cursorOverheadFirst = 1 + 8 + 4
 )
 
 // scanHash hashes what a cursor is bound to. Limits and consistency may change
@@ -71,15 +74,20 @@ func resume(req *kv.ScanRequest, cursor string) error {
 		return invalid("cursor: too long to be one")
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(cursor)
-	if err != nil || len(b) < cursorOverhead || base64.RawURLEncoding.EncodedLen(len(b)) != len(cursor) { // line breaks the decoder skips
+	if err != nil || len(b) < cursorOverheadFirst || base64.RawURLEncoding.EncodedLen(len(b)) != len(cursor) { // line breaks the decoder skips
 		return invalid("cursor: damaged")
 	}
 	body, sum := b[:len(b)-4], binary.BigEndian.Uint32(b[len(b)-4:])
 	if crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)) != sum {
 		return invalid("cursor: damaged")
 	}
-	if body[0] != cursorFormat {
-		return invalid("cursor: made by another release")
+	switch {
+	case body[0] == cursorFormatFirst:
+		body = slices.Insert(body, 9, make([]byte, 8)...)
+	case body[0] != cursorFormat:
+		return invalid("cursor: made by a newer release")
+	case len(b) < cursorOverhead:
+		return invalid("cursor: damaged")
 	}
 	if binary.BigEndian.Uint64(body[1:9]) != scanHash(req) {
 		return invalid("cursor: made by a scan with other parameters")

@@ -3,6 +3,7 @@ package httpd
 import (
 	"strconv"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -31,23 +32,20 @@ func (s *Server) deleteRange(x *exchange) error {
 	if bounded := len(start) > 0 || len(end) > 0; bounded == all {
 		return invalid("name a range by prefix, start or end, or the whole keyspace by all=true")
 	}
-	if len(x.r.Header["If-Match"]) > 0 || len(x.r.Header["If-None-Match"]) > 0 {
-		return invalid("a range delete takes no conditions")
-	}
 	if _, err := x.accept(formatJSON, false); err != nil {
 		return err
 	}
 	if err := x.noBody(); err != nil {
 		return err
 	}
-	id, err := x.requestID(nil)
+	terms, err := x.writeTerms(nil)
 	if err != nil {
 		return err
 	}
 	if atomic {
-		return s.deleteWhole(x, kv.Span{Start: start, End: end}.Bounded(), id)
+		return s.deleteWhole(x, kv.Span{Start: start, End: end}.Bounded(), terms)
 	}
-	n, err := x.data().DeleteRange(x.ctx, start, end, id)
+	n, err := x.gate.DeleteRange(kv.Span{Start: start, End: end}, terms)
 	if err != nil {
 		p := *asProblem(err, false)
 		p.deleted = n + 1
@@ -63,9 +61,9 @@ func (s *Server) deleteRange(x *exchange) error {
 }
 
 // deleteWhole deletes a range in one transaction.
-func (s *Server) deleteWhole(x *exchange, span kv.Span, id *kvpb.RequestID) error {
+func (s *Server) deleteWhole(x *exchange, span kv.Span, terms gateway.Write) error {
 	op := &kvpb.Op{Kind: kvpb.OpKind_OP_DELETE_RANGE, Key: span.Start, EndKey: span.End}
-	written, err := x.data().Txn(x.ctx, &kvpb.Txn{Then: []*kvpb.Op{op}}, id)
+	written, err := x.gate.Txn(&kvpb.Txn{Then: []*kvpb.Op{op}}, terms)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gorilla/mux"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -36,7 +37,7 @@ type exchange struct {
 	s      *Server
 	w      http.ResponseWriter
 	r      *http.Request
-	ctx    context.Context // with the request's deadline
+	gate   gateway.Request // the only way to keys, and the request's deadline
 	method string
 	route  string
 
@@ -44,16 +45,21 @@ type exchange struct {
 	query query
 	buf   []byte // scratch for what is written
 
-	timeout  time.Duration
-	deadline time.Time
-	readOnly bool // a POST that changes nothing
-	share    share
-	caller   caller
+	readOnly bool   // a POST that changes nothing
+	target   string // for the audit log
 
-	success  int // the status of a JSON answer; 0 = 200
-	status   int // 0 = nothing written yet
-	code     kv.Code
-	outcome  kv.Outcome
+	success int // the status of a JSON answer; 0 = 200
+	status  int // 0 = nothing written yet
+	code    kv.Code
+	outcome kv.Outcome
+	usage
+}
+
+// ctx returns a context with the request's deadline. Reading a body may replace it.
+func (x *exchange) ctx() context.Context { return x.gate.Context() }
+
+// usage is what metrics record of a request beside its result.
+type usage struct {
 	bytesIn  int64
 	bytesOut int64
 }
@@ -98,25 +104,26 @@ func (s *Server) finish(x *exchange, started time.Time) {
 			x.fail(&kv.Error{Code: kv.CodeInternal, Outcome: kv.OutcomeUnknown, Detail: "see the log of this node"})
 		}
 	}
-	x.endShare()
+	ended := x.gate.End(x.code, x.outcome)
 	if f := s.opts.Hooks.Request; f != nil {
 		f(RequestInfo{
 			Route: x.route, Method: x.method, Status: x.status, Code: x.code, Outcome: x.outcome,
-			Duration: time.Since(started), BytesIn: x.bytesIn, BytesOut: x.bytesOut,
+			Duration: time.Since(started), BytesIn: x.bytesIn, BytesOut: x.bytesOut, Waited: ended.Waited,
 		})
 	}
-	x.audit()
+	if f := s.opts.Hooks.Audit; f != nil && ended.Audit {
+		f(x.audit(ended.Token))
+	}
 	if x.status >= http.StatusBadRequest && len(x.w.Header()["Connection"]) > 0 {
 		x.drainBody()
 	}
-	vars, buf, ops, params := x.match.Vars, x.buf, x.caller.ops, x.query.params
+	vars, buf, params := x.match.Vars, x.buf, x.query.params
 	clear(vars)
-	clear(ops) // they refer to the keys of the request
 	clear(params)
 	if cap(buf) > bufBytesKept {
 		buf = nil
 	}
-	*x = exchange{s: s, buf: buf[:0], match: mux.RouteMatch{Vars: vars}, caller: caller{ops: ops[:0]}, query: query{params: params[:0]}}
+	*x = exchange{s: s, buf: buf[:0], match: mux.RouteMatch{Vars: vars}, gate: x.gate, query: query{params: params[:0]}}
 	s.pool.Put(x)
 }
 

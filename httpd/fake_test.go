@@ -264,8 +264,10 @@ func (d *fakeData) opLocked(op *kvpb.Op) (*kvpb.OpResult, error) {
 		d.items[string(op.Key)] = &kvpb.Item{Key: op.Key, Value: v, Version: d.version, ContentType: op.ContentType, ExpiresMs: r.ExpiresMs}
 	}
 	switch op.Kind {
-	case kvpb.OpKind_OP_PUT:
+	case kvpb.OpKind_OP_PUT, kvpb.OpKind_OP_LOAD:
 		put(op.Value)
+	case kvpb.OpKind_OP_GRANT, kvpb.OpKind_OP_RENEW, kvpb.OpKind_OP_REVOKE:
+		r.Lease = &kvpb.Lease{Id: op.Lease, TtlMs: 30_000}
 	case kvpb.OpKind_OP_DELETE_RANGE:
 		r.Deleted, r.Resume = uint32(d.deleteLocked(op.Key, op.EndKey)), op.EndKey
 	case kvpb.OpKind_OP_DELETE:

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/quorate-db/quorate/kv"
 )
 
 func TestFence(t *testing.T) {
@@ -108,6 +110,7 @@ func TestFencedBatch(t *testing.T) {
 
 // TestFencedRangeDelete deletes more keys than one transaction may.
 func TestFencedRangeDelete(t *testing.T) {
+	const fencedPageKeys = kv.OpsMax / 2 // what the gateway deletes in one transaction
 	r := newRig(t)
 	lock := "lock=" + r.want(r.do("PUT", keyPrefix+"lock", "web-1"), 201).header.Get("ETag")
 	for i := range 3*fencedPageKeys + 1 {

@@ -2,7 +2,10 @@ package httpd
 
 import (
 	"bytes"
+	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
+	"hash/crc32"
 	"net/http/httptest"
 	"net/url"
 	"strings"
@@ -118,10 +121,11 @@ func FuzzBodies(f *testing.F) {
 	})
 }
 
-// FuzzCursor checks that nothing but the encoder's own output is taken.
+// FuzzCursor checks that nothing is taken but what this release or the first one would encode.
 func FuzzCursor(f *testing.F) {
 	req := kv.ScanRequest{Start: []byte("a"), End: []byte("q"), Delimiter: []byte("/"), PrefixLen: 1}
 	f.Add(encodeCursor(&req, []byte("b"), 0), false)
+	f.Add(firstFormatCursor(&req, []byte("b")), false)
 	f.Add("AAAA", true)
 	f.Fuzz(func(t *testing.T, cursor string, reverse bool) {
 		paged := req
@@ -137,10 +141,16 @@ func FuzzCursor(f *testing.F) {
 		if reverse {
 			at = paged.End
 		}
-		if encodeCursor(&of, at, paged.Read.At) != cursor {
+		if encodeCursor(&of, at, paged.Read.At) != cursor && (paged.Read.At != 0 || firstFormatCursor(&of, at) != cursor) {
 			t.Errorf("%q was taken, the cursor of %q is %q", cursor, at, encodeCursor(&of, at, paged.Read.At))
 		}
 	})
+}
+
+func firstFormatCursor(req *kv.ScanRequest, at []byte) string {
+	b := append(binary.BigEndian.AppendUint64([]byte{cursorFormatFirst}, scanHash(req)), at...)
+	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
+	return base64.RawURLEncoding.EncodeToString(b)
 }
 
 // FuzzKey checks that the key is exactly the decoded rest of the path.

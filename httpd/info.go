@@ -2,10 +2,11 @@ package httpd
 
 import (
 	"bytes"
-	_ "embed" // the OpenAPI document
+	_ "embed"
 	"encoding/json"
 	"net/http"
 	"runtime"
+	"time"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/api"
@@ -47,7 +48,7 @@ func (s *Server) getCluster(x *exchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	c, err := s.opts.Cluster.Cluster(x.ctx)
+	c, err := s.opts.Cluster.Cluster(x.ctx())
 	if err != nil {
 		return err
 	}
@@ -58,11 +59,23 @@ func (s *Server) getNodes(x *exchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	nodes, err := s.opts.Cluster.Nodes(x.ctx)
+	nodes, err := s.opts.Cluster.Nodes(x.ctx())
 	if err != nil {
 		return err
 	}
-	return x.reply(api.Nodes{Nodes: api.List(nodes, api.NodeOf)})
+	if id := s.clusterID(); id != "" {
+		x.w.Header()[headerCluster] = []string{id}
+	}
+	return x.reply(api.Nodes{Nodes: api.List(nodes, s.nodeOf)})
+}
+
+// nodeOf returns the document for a node, with its distance if the cluster measures that.
+func (s *Server) nodeOf(n *kv.NodeInfo) api.Node {
+	out := api.NodeOf(n)
+	if c, ok := s.opts.Cluster.(interface{ RoundTrip(kv.NodeID) time.Duration }); ok {
+		out.RoundTripMs = float64(c.RoundTrip(n.ID).Microseconds()) / 1000
+	}
+	return out
 }
 
 func (s *Server) getNode(x *exchange) error {
@@ -73,7 +86,7 @@ func (s *Server) getNode(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	return x.reply(api.NodeOf(n))
+	return x.reply(s.nodeOf(n))
 }
 
 func (s *Server) getVersion(x *exchange) error {
@@ -99,7 +112,7 @@ func (s *Server) getMetrics(x *exchange) error {
 		return refusal(codeNoRoute, "this node serves no metrics")
 	}
 	x.w.Header()["Cache-Control"] = headerNoStore
-	s.opts.Metrics.ServeHTTP(x, x.r.WithContext(x.ctx))
+	s.opts.Metrics.ServeHTTP(x, x.r.WithContext(x.ctx()))
 	return nil
 }
 
@@ -108,13 +121,25 @@ func (s *Server) getLive(x *exchange) error {
 		return err
 	}
 	if err := s.opts.Health.Live(); err != nil {
-		if !x.known() {
+		if !x.gate.Known() {
 			return &kv.Error{Code: kv.CodeUnavailable, Detail: "the process has failed; send a token to see why"}
 		}
 		return &kv.Error{Code: kv.CodeUnavailable, Detail: err.Error(), Cause: err}
 	}
+	if challenge, id := x.r.Header.Get(api.HeaderChallenge), s.clusterID(); challenge != "" && id != "" {
+		x.w.Header()[api.HeaderProof] = []string{api.Proof(id, s.opts.Self.String(), challenge)}
+	}
 	x.replyJSON([]byte(`{"live":true}`))
 	return nil
+}
+
+// clusterID returns the id of this node's cluster, "" if it is not known.
+func (s *Server) clusterID() string {
+	if s.opts.Origin == nil {
+		return ""
+	}
+	id, _ := s.opts.Origin()
+	return id
 }
 
 // getReady reports whether this node should receive requests, which is false as soon as it begins
@@ -127,9 +152,9 @@ func (s *Server) getReady(x *exchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	checks := s.opts.Health.Ready(x.ctx)
+	checks := s.opts.Health.Ready(x.ctx())
 	code := kv.CodeUnavailable
-	serving := kv.Check{Name: "serving", OK: !s.draining.Load()}
+	serving := kv.Check{Name: "serving", OK: !s.gateway.Draining()}
 	if !serving.OK {
 		code, serving.Detail = kv.CodeDraining, "the node is shutting down"
 	}
@@ -140,7 +165,7 @@ func (s *Server) getReady(x *exchange) error {
 			bad = append(bad, c)
 		}
 	}
-	if !x.known() {
+	if !x.gate.Known() {
 		if verbose = false; len(bad) > 0 {
 			return &kv.Error{Code: code, Detail: "the node is not ready; send a token to see why"}
 		}

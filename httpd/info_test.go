@@ -97,7 +97,7 @@ func TestMetricsAreDelegated(t *testing.T) {
 // meet is left out; those within and between nodes are named here.
 func TestLimitsAreAllServed(t *testing.T) {
 	inside := map[string]bool{"EntryBytesMax": true, "EntryGroupBytesMax": true, "EntryCommandsMax": true, "EntriesPerAppendMax": true, "FrameBytesMax": true,
-		"ChildStartIndex": true, "ChildStartTerm": true, "DiskReserveBytes": true, "LockedKeysMax": true}
+		"ChildStartIndex": true, "ChildStartTerm": true, "DiskReserveBytes": true, "LockedKeysMax": true, "RevisionMax": true}
 	f, err := parser.ParseFile(token.NewFileSet(), "../kv/limits.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +118,7 @@ func TestLimitsAreAllServed(t *testing.T) {
 	if err := json.Unmarshal([]byte(r.want(r.do("GET", "/v1/limits", ""), 200).body), &served); err != nil {
 		t.Fatal(err)
 	}
-	if own := 1; len(served) != names+own { // condition_tags_max is the edge's own
+	if own := 2; len(served) != names+own { // condition_tags_max, and the deprecated retention_default_ms
 		t.Errorf("%d limits served, %d in kv", len(served), names)
 	}
 	if served["key_bytes_max"] != kv.KeyBytesMax || served["request_timeout_max_ms"] != 60000 {

@@ -20,6 +20,8 @@ const (
 	fDelta
 	fIfMatch
 	fIfAbsent
+	fKeepExpiry
+	fLease
 )
 
 // opSchema lists the operations that a body may have, and their fields.
@@ -40,12 +42,12 @@ type opRule struct {
 // conditions beside the operation, because it has no guards; a get there would
 // be a read through the log, so reads of many keys go to /v1/query.
 func opSchemas() (txn, batch opSchema) {
-	names := fields{"op", "key", "key_b64", "value", "value_b64", "ttl", "content_type", "delta", "if_match", "if_absent"}
+	names := fields{"op", "key", "key_b64", "value", "value_b64", "ttl", "content_type", "delta", "if_match", "if_absent", "keep_expiry", "lease"}
 	rules := func(also uint32) map[string]opRule {
 		return map[string]opRule{
-			"put":    {kind: kvpb.OpKind_OP_PUT, may: 1<<fTTL | 1<<fContentType | also, hasValue: true},
+			"put":    {kind: kvpb.OpKind_OP_PUT, may: 1<<fTTL | 1<<fKeepExpiry | 1<<fLease | 1<<fContentType | also, hasValue: true},
 			"delete": {kind: kvpb.OpKind_OP_DELETE, may: also &^ (1 << fIfAbsent)},
-			"add":    {kind: kvpb.OpKind_OP_ADD, needs: 1 << fDelta, may: 1<<fTTL | also},
+			"add":    {kind: kvpb.OpKind_OP_ADD, needs: 1 << fDelta, may: 1<<fTTL | 1<<fKeepExpiry | 1<<fLease | also},
 			"touch":  {kind: kvpb.OpKind_OP_TOUCH, needs: 1 << fTTL, may: also &^ (1 << fIfAbsent)},
 		}
 	}
@@ -105,6 +107,12 @@ func (r *opsReader) op() (op *kvpb.Op, guards []*kvpb.Guard) {
 			match = r.ifMatch()
 		case fIfAbsent:
 			ifAbsent = r.boolean()
+		case fKeepExpiry:
+			op.KeepExpiry = r.boolean()
+		case fLease:
+			if op.Lease = r.int64(); op.Lease == 0 {
+				r.fail("want the id of a lease, which is not 0")
+			}
 		}
 	})
 	if r.err != nil {

@@ -103,7 +103,7 @@ func appendItemMembers(b []byte, it *kvpb.Item, keysOnly bool) []byte {
 		b = append(b, `,"content_type":`...)
 		b = appendString(b, it.ContentType)
 	}
-	return appendExpires(b, it.ExpiresMs)
+	return appendRevisions(appendExpires(b, it.ExpiresMs), it)
 }
 
 // appendPage appends a page's items and prefixes as members of an object.

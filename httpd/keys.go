@@ -1,11 +1,11 @@
 package httpd
 
 import (
-	"context"
 	"net/http"
 	"strconv"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/api"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -127,10 +127,7 @@ func (s *Server) getKey(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	reading, err := x.data().Get(x.ctx, key, opts)
-	if err == nil && wait > 0 && !cond.news(reading.Item) {
-		reading, err = x.awaitKey(key, opts, &cond, wait)
-	}
+	reading, err := x.gate.Read(key, gateway.Read{Options: opts, Wait: wait, Seen: cond.seen(), NoValue: x.method == http.MethodHead})
 	if err != nil {
 		return err
 	}
@@ -146,18 +143,16 @@ func (s *Server) getKey(x *exchange) error {
 		x.buf = slab.buf
 		return &problem{err: &kv.Error{Code: kv.CodeNotFound, Detail: "no such key", Shard: reading.Served.Shard}}
 	}
-	if err := x.takeAnswer(int64(len(it.Value))); err != nil {
-		return err
-	}
 	v := kv.Version(it.Version)
 	if cond.match.given && !cond.match.has(v) {
 		slab.set()
 		x.buf = slab.buf
 		return &problem{err: &kv.Error{Code: kv.CodeConditionFailed, Outcome: kv.OutcomeNotApplied,
-			Detail: "If-Match does not name the current version", Version: v, Shard: reading.Served.Shard}}
+			Detail: "If-Match does not name the current version" + cond.match.weakHint(v), Version: v, Shard: reading.Served.Shard}}
 	}
 	slab.version(it.Version)
 	slab.expires(it.ExpiresMs)
+	setRevisions(h, it)
 	h["Cache-Control"] = headerNoStore
 	if cond.noneMatch.given && cond.noneMatch.has(v) {
 		slab.set()
@@ -210,6 +205,12 @@ func (x *exchange) newWrite(kind kvpb.OpKind, ttl bool) (*write, error) {
 				return nil, err
 			}
 		}
+		if w.op.KeepExpiry, err = x.query.flag("keep_expiry"); err != nil {
+			return nil, err
+		}
+		if w.op.Lease, err = x.query.lease("lease"); err != nil {
+			return nil, err
+		}
 	}
 	if w.cond, err = x.conditions(); err != nil {
 		return nil, err
@@ -222,16 +223,12 @@ func (x *exchange) newWrite(kind kvpb.OpKind, ttl bool) (*write, error) {
 
 // apply sends the write. A failed condition is an error, and the result is nil with any error.
 func (x *exchange) apply(w *write, body []byte) (*kvpb.TxnResult, *kvpb.OpResult, kv.Written, error) {
-	id, err := x.requestID(body)
+	terms, err := x.writeTerms(body)
 	if err != nil {
 		return nil, nil, kv.Written{}, err
 	}
-	var written kv.Written
-	if w.wait == 0 {
-		written, err = x.data().Txn(x.ctx, &w.txn, id)
-	} else {
-		written, err = x.applyLater(w, id)
-	}
+	terms.Wait, terms.Waited = w.wait, w.waited
+	written, err := x.gate.Txn(&w.txn, terms)
 	if err != nil {
 		return nil, nil, written, err
 	}
@@ -240,6 +237,7 @@ func (x *exchange) apply(w *write, body []byte) (*kvpb.TxnResult, *kvpb.OpResult
 		slab := headerSlab{h: x.w.Header(), buf: x.buf[:0]}
 		slab.written(x, written)
 		slab.set()
+		err.err.Detail += w.cond.match.weakHint(err.err.Version)
 		err.guard = 0 // the guards are headers, which have no index
 		return nil, nil, written, err
 	}
@@ -247,19 +245,6 @@ func (x *exchange) apply(w *write, body []byte) (*kvpb.TxnResult, *kvpb.OpResult
 		return nil, nil, written, kv.Errorf(kv.CodeInternal, kv.OutcomeUnknown, "a write of one operation was answered with %d results", len(res.Ops))
 	}
 	return res, res.Ops[0], written, nil
-}
-
-// applyLater applies a write that waits for its key to be removed. The request's timeout begins then.
-func (x *exchange) applyLater(w *write, id *kvpb.RequestID) (kv.Written, error) {
-	if !x.enterWatch() {
-		return kv.Written{}, refusal(kv.CodeOverloaded, "too many requests wait at this node")
-	}
-	defer x.leaveWatch()
-	defer x.s.waitingWrites.Add(-1)
-	x.s.waitingWrites.Add(1)
-	ctx, cancel := context.WithTimeout(x.r.Context(), w.wait+x.timeout)
-	defer cancel()
-	return x.data().TxnWait(ctx, &w.txn, id, w.waited, w.wait)
 }
 
 // conditionFailed returns the problem of a transaction whose guards were false.
@@ -316,9 +301,6 @@ func (s *Server) putKey(x *exchange) error {
 	}
 	if err := x.plainBody(); err != nil {
 		return err
-	}
-	if len(x.r.Header["Content-Range"]) > 0 {
-		return invalid("a part of a value cannot be put (Content-Range)")
 	}
 	body, err := x.readBody(kv.RawBodyBytesMax)
 	if err != nil {

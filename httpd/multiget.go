@@ -141,13 +141,13 @@ func (s *Server) runQuery(x *exchange) error {
 		pages[i] = rq.req
 		pages[i].LimitBytes = kv.ScanBytesMax / len(pages)
 		if rq.cursor != "" {
-			if err := resume(&pages[i], rq.cursor); err != nil {
+			if err := x.resumeScan(&pages[i], rq.cursor); err != nil {
 				return err
 			}
 		}
 	}
 	var served []kv.Served
-	whole, err := q.read.InOneView(x.ctx, func(opts kv.ReadOptions) (err error) {
+	whole, err := q.read.InOneView(x.ctx(), func(opts kv.ReadOptions) (err error) {
 		q.read = opts
 		served, err = s.appendQuery(x, q, pages)
 		return err
@@ -172,7 +172,7 @@ func (s *Server) runQuery(x *exchange) error {
 
 // appendQuery reads what a query asks for and makes x.buf the answer, instead of an earlier one.
 func (s *Server) appendQuery(x *exchange, q *multiQuery, pages []kv.ScanRequest) (served []kv.Served, err error) {
-	x.giveAnswer(x.share.answers)
+	x.gate.DropAnswer()
 	b := append(x.buf[:0], `{"gets":[`...)
 	if b, served, err = s.appendGets(x, b, q, nil); err != nil {
 		return nil, err
@@ -180,7 +180,7 @@ func (s *Server) appendQuery(x *exchange, q *multiQuery, pages []kv.ScanRequest)
 	b = append(b, `],"ranges":[`...)
 	for i := range pages {
 		pages[i].Read = q.read
-		page, err := x.scanPage(pages[i], int64(pages[i].LimitBytes))
+		page, err := x.gate.Scan(pages[i], int64(pages[i].LimitBytes))
 		if err != nil {
 			return nil, err
 		}
@@ -210,7 +210,7 @@ func (s *Server) querySnapshot(x *exchange, q *multiQuery, pages []kv.ScanReques
 		spans = append(spans, kv.Span{Start: pages[i].Start, End: pages[i].End})
 	}
 	q.read.View, q.read.Locked = nil, false
-	if q.read.At, err = x.data().Cut(x.ctx, spans...); err != nil {
+	if q.read.At, err = x.gate.Cut(spans...); err != nil {
 		return nil, err
 	}
 	served, err = s.appendQuery(x, q, pages)
@@ -238,14 +238,10 @@ func (s *Server) appendGets(x *exchange, b []byte, q *multiQuery, served []kv.Se
 		}
 		n = min(n, len(q.keys)-done)
 		group := q.keys[done : done+n]
-		readings, err := x.data().MultiGet(x.ctx, group, q.read)
+		readings, err := x.gate.MultiGet(group, q.read)
 		if err != nil {
 			return b, served, err
 		}
-		if len(readings) != n {
-			return b, served, kv.Errorf(kv.CodeInternal, kv.OutcomeNone, "%d keys were answered with %d readings", n, len(readings))
-		}
-		before := total
 		for i := range readings {
 			if done+i > 0 {
 				b = append(b, ',')
@@ -258,9 +254,6 @@ func (s *Server) appendGets(x *exchange, b []byte, q *multiQuery, served []kv.Se
 			b = appendFound(b, group[i], item)
 			b = append(b, '}')
 			served = append(served, readings[i].Served)
-		}
-		if err := x.takeAnswer(int64(total - before)); err != nil {
-			return b, served, err
 		}
 		if total > kv.QueryBytesMax {
 			return b, served, tooLarge("the values have more than "+strconv.Itoa(kv.QueryBytesMax)+" bytes together; ask for fewer keys", kv.QueryBytesMax)

@@ -22,7 +22,7 @@ func (s *Server) getProblems(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	problems, err := admin.Problems(x.ctx)
+	problems, err := admin.Problems(x.ctx())
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (s *Server) getOperations(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	operations, err := admin.Operations(x.ctx)
+	operations, err := admin.Operations(x.ctx())
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (s *Server) getOperation(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	o, err := admin.Operation(x.ctx, id)
+	o, err := admin.Operation(x.ctx(), id)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (s *Server) cancelOperation(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	o, err := admin.Cancel(x.ctx, id)
+	o, err := admin.Cancel(x.ctx(), id)
 	if err != nil {
 		return err
 	}
@@ -120,15 +120,15 @@ func (s *Server) getEvents(x *exchange) error {
 // awaitEvents looks until there are events, the wait is over, or the server stops.
 // A waiting request counts as a stream, so that it does not block others.
 func (x *exchange) awaitEvents(admin Admin, after uint64, limit int, wait time.Duration) ([]kv.Event, error) {
-	events, err := admin.Events(x.ctx, after, limit)
+	events, err := admin.Events(x.ctx(), after, limit)
 	if err != nil || len(events) > 0 || wait == 0 {
 		return events, err
 	}
-	if !x.enterStream() {
+	if !x.gate.EnterStream() {
 		return nil, refusal(kv.CodeOverloaded, "too many requests wait at this node")
 	}
-	defer x.leaveStream()
-	end := time.NewTimer(min(wait, x.timeout-min(answerMargin, x.timeout/2)))
+	timeout := x.gate.Timeout()
+	end := time.NewTimer(min(wait, timeout-min(answerMargin, timeout/2)))
 	defer end.Stop()
 	tick := time.NewTicker(eventsPoll)
 	defer tick.Stop()
@@ -137,15 +137,15 @@ func (x *exchange) awaitEvents(admin Admin, after uint64, limit int, wait time.D
 		case <-tick.C:
 		case <-end.C:
 			return nil, nil
-		case <-x.s.drain:
+		case <-x.s.gateway.Drained():
 			return nil, nil
-		case <-x.ctx.Done():
-			return nil, x.ctx.Err()
+		case <-x.ctx().Done():
+			return nil, x.ctx().Err()
 		}
-		if err := x.stillAllowed(); err != nil {
+		if err := x.gate.StillAllowed(); err != nil {
 			return nil, err
 		}
-		if events, err = admin.Events(x.ctx, after, limit); err != nil || len(events) > 0 {
+		if events, err = admin.Events(x.ctx(), after, limit); err != nil || len(events) > 0 {
 			return events, err
 		}
 	}
@@ -153,9 +153,6 @@ func (x *exchange) awaitEvents(admin Admin, after uint64, limit int, wait time.D
 
 // noteBackup serves POST /v1/backups.
 func (s *Server) noteBackup(x *exchange) error {
-	if err := x.unrepeatable(); err != nil {
-		return err
-	}
 	admin, err := x.look()
 	if err != nil {
 		return err
@@ -163,7 +160,7 @@ func (s *Server) noteBackup(x *exchange) error {
 	if err := x.noBody(); err != nil {
 		return err
 	}
-	if err := admin.NoteBackup(x.ctx); err != nil {
+	if err := admin.NoteBackup(x.ctx()); err != nil {
 		return err
 	}
 	x.WriteHeader(http.StatusNoContent)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -37,7 +38,7 @@ var problemTable = map[kv.Code]kind{
 	kv.CodeFenceLost:           {http.StatusPreconditionFailed, "The lock is lost"},
 	kv.CodeConflict:            {http.StatusConflict, "The request conflicts with what is stored"},
 	kv.CodeIdempotencyMismatch: {http.StatusUnprocessableEntity, "The idempotency key was used for another request"},
-	kv.CodeCrossShardTxn:       {http.StatusUnprocessableEntity, "Transactions over several shards are not available yet"},
+	kv.CodeCrossShardTxn:       {http.StatusUnprocessableEntity, "The transaction cannot span several shards"},
 	kv.CodeVersionTooOld:       {http.StatusGone, "The version is no longer kept"},
 	kv.CodeCursorExpired:       {http.StatusGone, "The changes since then are no longer kept"},
 	kv.CodeNotLeader:           {http.StatusServiceUnavailable, "The shard is changing its leader"},
@@ -106,6 +107,9 @@ func asProblem(err error, read bool) *problem {
 	var p *problem
 	if errors.As(err, &p) {
 		return p
+	}
+	if no, ok := errors.AsType[*gateway.Refusal](err); ok {
+		return &problem{err: no.Err, invalid: no.BadToken, seconds: no.RetrySeconds}
 	}
 	var e *kv.Error
 	switch {
@@ -203,6 +207,9 @@ func (x *exchange) fail(err error) {
 	p := asProblem(err, read)
 	status := p.statusCode()
 	x.code, x.outcome = p.err.Code, p.err.Outcome
+	if x.failAsEvent(p) {
+		return
+	}
 	if status == http.StatusInternalServerError {
 		x.s.log.Error("request failed", "method", x.method, "route", x.route, "code", string(p.err.Code), "error", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -154,7 +155,7 @@ func TestValueLimits(t *testing.T) {
 	if len(r.data.items["k"].Value) != 0 {
 		t.Error("chunked empty value")
 	}
-	if n := r.server.bodies.n.Load(); n != 0 {
+	if n := r.server.gateway.Figures().BodyBytes; n != 0 {
 		t.Errorf("%d bytes still held", n)
 	}
 }
@@ -239,8 +240,11 @@ func TestADeclaredLengthAllocatesLittle(t *testing.T) {
 	for range 20 {
 		r.dial().write("PUT /v1/kv/k HTTP/1.1\r\nHost: x\r\nContent-Length: 4194304\r\n\r\n")
 	}
-	waitFor(t, func() bool { d, _, _ := r.server.InFlight(); return d == 20 && r.server.bodies.n.Load() > 0 })
-	if held := r.server.bodies.n.Load(); held > 20*bodyBytesFirst {
+	waitFor(t, func() bool {
+		d, _, _ := r.server.InFlight()
+		return d == 20 && r.server.gateway.Figures().BodyBytes > 0
+	})
+	if held := r.server.gateway.Figures().BodyBytes; held > 20*gateway.BodyBytesFirst {
 		t.Errorf("%d bytes held for bodies that never came", held)
 	}
 }
@@ -253,7 +257,7 @@ func TestBodyBudget(t *testing.T) {
 		t.Error("no Retry-After")
 	}
 	r.want(r.do("PUT", keyPrefix+"k", "v"), 204)
-	if n := r.server.bodies.n.Load(); n != 0 {
+	if n := r.server.gateway.Figures().BodyBytes; n != 0 {
 		t.Errorf("%d bytes still held", n)
 	}
 }

@@ -1,40 +1,33 @@
 package httpd
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
-// requestID returns the request's id if the client sent an Idempotency-Key, nil otherwise. It is a
-// hash of the key and the id of the caller's token ("" without tokens), so the ids of different
-// callers differ. The id is dated by this node's clock now, because the time of the client's first
-// attempt is not known: a retry after kv.RequestIDWindow is a new request.
-func (x *exchange) requestID(body []byte) (*kvpb.RequestID, error) {
+// writeTerms returns what the headers say about a write: its Idempotency-Key and its fences.
+func (x *exchange) writeTerms(body []byte) (w gateway.Write, err error) {
+	w.Fences, w.BadFences = x.fences()
 	key, ok, err := x.header("Idempotency-Key")
 	if err != nil || !ok {
-		return nil, err
+		return w, err
 	}
 	if key == "" || len(key) > kv.IdempotencyKeyBytesMax {
 		p := invalid("Idempotency-Key: want 1 to 255 characters")
 		p.limit = kv.IdempotencyKeyBytesMax
-		return nil, p
+		return w, p
 	}
-	sum := sha256.Sum256([]byte(x.caller.id() + "\x00" + key))
-	return &kvpb.RequestID{
-		Hi:          binary.BigEndian.Uint64(sum[:8]),
-		Lo:          binary.BigEndian.Uint64(sum[8:16]),
-		IssuedMs:    x.s.opts.Now().UnixMilli(),
-		Fingerprint: x.fingerprint(body),
-	}, nil
+	w.Key, w.Fingerprint = key, x.fingerprint(body)
+	return w, nil
 }
 
 // fingerprint hashes all that defines a request, each part with its
-// length before it. It is never 0, which would mean "not checked".
+// length before it. It is never 0, which would mean "not checked". Shards remember it, so it must
+// stay the same from release to release.
 func (x *exchange) fingerprint(body []byte) uint64 {
 	var d xxhash.Digest
 	d.Reset()
@@ -50,6 +43,9 @@ func (x *exchange) fingerprint(body []byte) uint64 {
 	part([]byte(x.r.URL.RawQuery))
 	for _, name := range [...]string{"Content-Type", "If-Match", "If-None-Match", headerFence} {
 		values := x.r.Header[name]
+		if name == headerFence && len(values) == 0 && x.s.opts.FoundedAtLevel1 != nil && x.s.opts.FoundedAtLevel1() {
+			continue
+		}
 		binary.BigEndian.PutUint64(n[:], uint64(len(values)))
 		d.Write(n[:])
 		for _, v := range values {

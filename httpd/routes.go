@@ -1,23 +1,23 @@
 package httpd
 
 import (
-	"context"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/gorilla/mux"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 )
 
 // keyPrefix is what stands before a key in a path.
 const keyPrefix = "/v1/kv/"
 
-// endpoint is one route: its methods and the budget that its requests count on.
+// endpoint is one route: its methods and the class of its requests.
 type endpoint struct {
 	route   string
-	budget  *budget
+	class   gateway.Class
 	methods []method
 	allow   string
 }
@@ -26,8 +26,20 @@ type endpoint struct {
 // too.
 type method struct {
 	name   string
-	needs  need
+	needs  gateway.Need
+	op     kv.ClientOp // what it is counted as; "" = not as an operation on keys
 	handle func(x *exchange) error
+}
+
+func newEndpoint(path string, class gateway.Class, methods []method) *endpoint {
+	var names []string
+	for _, me := range methods {
+		names = append(names, me.name)
+		if me.name == http.MethodGet {
+			names = append(names, http.MethodHead)
+		}
+	}
+	return &endpoint{route: strings.Replace(path, ":(?s:.*)", "", 1), class: class, methods: methods, allow: strings.Join(names, ", ")}
 }
 
 // ServeHTTP lets mux store an endpoint as a handler; the server calls serve instead.
@@ -40,65 +52,70 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 // `a//b` with a redirect that turns a PUT into a GET (invariant 4).
 func (s *Server) routes() *mux.Router {
 	m := mux.NewRouter().SkipClean(true)
-	add := func(path string, b *budget, methods ...method) {
-		e := &endpoint{route: strings.Replace(path, ":(?s:.*)", "", 1), budget: b, methods: methods}
-		var names []string
-		for _, me := range methods {
-			names = append(names, me.name)
-			if me.name == http.MethodGet {
-				names = append(names, http.MethodHead)
-			}
-		}
-		e.allow = strings.Join(names, ", ")
-		m.Handle(path, e)
+	add := func(path string, class gateway.Class, methods ...method) {
+		m.Handle(path, newEndpoint(path, class, methods))
 	}
-	get := func(h func(*exchange) error) method { return method{http.MethodGet, needView, h} }
-	post := func(h func(*exchange) error) method { return method{http.MethodPost, needAdmin, h} }
-	other := func(name string, h func(*exchange) error) method { return method{name, needAdmin, h} }
-	read := func(n need, h func(*exchange) error) method { return method{http.MethodGet, n, h} }
-	keys := func(name string, h func(*exchange) error) method { return method{name, needKeys, h} }
+	get := func(h func(*exchange) error) method { return method{http.MethodGet, gateway.NeedView, "", h} }
+	post := func(h func(*exchange) error) method { return method{http.MethodPost, gateway.NeedAdmin, "", h} }
+	other := func(name string, h func(*exchange) error) method { return method{name, gateway.NeedAdmin, "", h} }
+	read := func(n gateway.Need, h func(*exchange) error) method { return method{http.MethodGet, n, "", h} }
+	keys := func(name string, op kv.ClientOp, h func(*exchange) error) method {
+		return method{name, gateway.NeedKeys, op, h}
+	}
+	const data, control, probe = gateway.ClassData, gateway.ClassControl, gateway.ClassProbe
 
 	// The hottest first: mux tries them in order.
-	add(keyPrefix+`{key:(?s:.*)}`, &s.data, keys(http.MethodGet, s.getKey), keys(http.MethodPut, s.putKey),
-		keys(http.MethodDelete, s.deleteKey), keys(http.MethodPost, s.postKey))
-	add("/v1/kv", &s.data, keys(http.MethodGet, s.scan), keys(http.MethodDelete, s.deleteRange))
-	add("/v1/watch", &s.data, keys(http.MethodGet, s.watch))
-	add("/v1/query", &s.data, keys(http.MethodPost, s.runQuery))
-	add("/v1/batch", &s.data, keys(http.MethodPost, s.runBatch))
-	add("/v1/txn", &s.data, keys(http.MethodPost, s.runTxn))
-	add(terraformPrefix+`{state:(?s:.*)}`, &s.data, keys(http.MethodGet, s.getTerraform), keys(http.MethodPost, s.putTerraform),
-		keys(http.MethodDelete, s.deleteTerraform), keys("LOCK", s.lockTerraform), keys("UNLOCK", s.unlockTerraform))
+	add(keyPrefix+`{key:(?s:.*)}`, data, keys(http.MethodGet, kv.ClientGet, s.getKey), keys(http.MethodPut, kv.ClientPut, s.putKey),
+		keys(http.MethodDelete, kv.ClientDelete, s.deleteKey), keys(http.MethodPost, kv.ClientChange, s.postKey))
+	add("/v1/kv", data, keys(http.MethodGet, kv.ClientScan, s.scan), keys(http.MethodDelete, kv.ClientDeleteRange, s.deleteRange))
+	add("/v1/watch", data, keys(http.MethodGet, "", s.watch))
+	add("/v1/query", data, keys(http.MethodPost, kv.ClientQuery, s.runQuery))
+	add("/v1/batch", data, keys(http.MethodPost, kv.ClientBatch, s.runBatch))
+	add("/v1/txn", data, keys(http.MethodPost, kv.ClientTxn, s.runTxn))
+	add(terraformPrefix+`{state:(?s:.*)}`, data, keys(http.MethodGet, "", s.getTerraform), keys(http.MethodPost, "", s.putTerraform),
+		keys(http.MethodDelete, "", s.deleteTerraform), keys("LOCK", "", s.lockTerraform), keys("UNLOCK", "", s.unlockTerraform))
 
-	add("/v1/cluster", &s.control, get(s.getCluster))
-	add("/v1/nodes", &s.control, get(s.getNodes))
-	add("/v1/nodes/{id}", &s.control, get(s.getNode), other(http.MethodDelete, s.removeNode))
-	add("/v1/nodes/{id}/drain", &s.control, post(s.drainNode(true)))
-	add("/v1/nodes/{id}/undrain", &s.control, post(s.drainNode(false)))
-	add("/v1/shards", &s.control, get(s.getShards))
-	add("/v1/shards/{id}", &s.control, get(s.getShard))
-	add("/v1/shards/{id}/split", &s.control, post(s.splitShard))
-	add("/v1/shards/{id}/merge", &s.control, post(s.mergeShard))
-	add("/v1/shards/{id}/move", &s.control, post(s.moveReplica))
-	add("/v1/shards/{id}/transfer", &s.control, post(s.transferLeader))
-	add("/v1/shards/{id}/recover", &s.control, get(s.getRemains), post(s.recoverShard))
-	add("/v1/rebalance", &s.control, post(s.rebalance))
-	add("/v1/problems", &s.control, get(s.getProblems))
-	add("/v1/events", &s.control, get(s.getEvents))
-	add("/v1/operations", &s.control, get(s.getOperations))
-	add("/v1/operations/{id}", &s.control, get(s.getOperation), other(http.MethodDelete, s.cancelOperation))
-	add("/v1/config", &s.control, get(s.getConfig), other(http.MethodPut, s.putConfig), other(http.MethodPatch, s.patchConfig))
+	add("/v1/keyspaces/{id}/leases", data, keys(http.MethodGet, "", s.getLeases), keys(http.MethodPost, "", s.grantLease))
+	add("/v1/keyspaces/{id}/leases/{lease}", data, keys(http.MethodGet, "", s.getLease), keys(http.MethodDelete, "", s.revokeLease))
+	add("/v1/keyspaces/{id}/leases/{lease}/renew", data, keys(http.MethodPost, "", s.renewLease))
+	add("/v1/keyspaces/{id}/load", data, post(s.loadKeyspace))
+
+	add("/v1/cluster", control, get(s.getCluster))
+	add("/v1/nodes", control, get(s.getNodes))
+	add("/v1/nodes/{id}", control, get(s.getNode), other(http.MethodDelete, s.removeNode))
+	add("/v1/nodes/{id}/drain", control, post(s.drainNode(true)))
+	add("/v1/nodes/{id}/undrain", control, post(s.drainNode(false)))
+	add("/v1/shards", control, get(s.getShards))
+	add("/v1/shards/{id}", control, get(s.getShard))
+	add("/v1/shards/{id}/split", control, post(s.splitShard))
+	add("/v1/shards/{id}/merge", control, post(s.mergeShard))
+	add("/v1/shards/{id}/move", control, post(s.moveReplica))
+	add("/v1/shards/{id}/transfer", control, post(s.transferLeader))
+	add("/v1/shards/{id}/recover", control, get(s.getRemains), post(s.recoverShard))
+	add("/v1/keyspaces", control, read(gateway.NeedToken, s.getKeyspaces))
+	add("/v1/keyspaces/{id}", control, read(gateway.NeedToken, s.getKeyspace), other(http.MethodPut, s.putKeyspace), other(http.MethodDelete, s.dropKeyspace))
+	add("/v1/rebalance", control, post(s.rebalance))
+	add("/v1/upgrade/finalize", control, post(s.finalizeUpgrade))
+	add("/v1/problems", control, get(s.getProblems))
+	add("/v1/check", control, get(s.getCheck), post(s.beginCheck))
+	add("/v1/events", control, get(s.getEvents))
+	add("/v1/operations", control, get(s.getOperations))
+	add("/v1/operations/{id}", control, get(s.getOperation), other(http.MethodDelete, s.cancelOperation))
+	add("/v1/config", control, get(s.getConfig), other(http.MethodPut, s.putConfig), other(http.MethodPatch, s.patchConfig))
+	add("/v1/rules", control, get(s.getRules))
+	add("/v1/rules/{id}", control, other(http.MethodPut, s.putRule), other(http.MethodDelete, s.deleteRule))
 	// A backup needs no more than a reader's token, and neither does this.
-	add("/v1/backups", &s.control, method{http.MethodPost, needView, s.noteBackup})
-	add("/v1/tokens", &s.control, read(needAdmin, s.getTokens), post(s.createToken))
-	add("/v1/tokens/self", &s.control, read(needToken, s.getOwnToken))
-	add("/v1/tokens/{id}", &s.control, other(http.MethodDelete, s.revokeToken))
-	add("/v1/audit", &s.control, read(needAdmin, s.getAudit))
-	add("/v1/limits", &s.control, read(needToken, s.getLimits))
-	add("/v1/version", &s.control, read(needToken, s.getVersion))
-	add("/livez", &s.probes, read(needNothing, s.getLive))
-	add("/readyz", &s.probes, read(needNothing, s.getReady))
-	add("/metrics", &s.probes, read(needToken, s.getMetrics))
-	add("/openapi.json", &s.control, read(needNothing, s.getOpenAPI))
+	add("/v1/backups", control, method{http.MethodPost, gateway.NeedView, "", s.noteBackup})
+	add("/v1/tokens", control, read(gateway.NeedAdmin, s.getTokens), post(s.createToken))
+	add("/v1/tokens/self", control, read(gateway.NeedToken, s.getOwnToken))
+	add("/v1/tokens/{id}", control, other(http.MethodDelete, s.revokeToken))
+	add("/v1/audit", control, read(gateway.NeedAdmin, s.getAudit))
+	add("/v1/limits", control, read(gateway.NeedToken, s.getLimits))
+	add("/v1/version", control, read(gateway.NeedToken, s.getVersion))
+	add("/livez", probe, read(gateway.NeedNothing, s.getLive))
+	add("/readyz", probe, read(gateway.NeedNothing, s.getReady))
+	add("/metrics", probe, read(gateway.NeedLastToken, s.getMetrics))
+	add("/openapi.json", control, read(gateway.NeedNothing, s.getOpenAPI))
 	return m
 }
 
@@ -129,34 +146,33 @@ func (e *endpoint) serve(x *exchange, started time.Time) {
 		x.fail(p)
 		return
 	}
+	x.s.gateway.Begin(x.r.Context(), &x.gate, gateway.Info{
+		Class: e.class, Need: m.needs, Op: m.op, Changes: m.name != http.MethodGet, Place: x.place(), Started: started,
+	})
 	if err := x.checkOrigin(console); err != nil {
 		x.fail(err)
 		return
 	}
-	if err := x.enter(e.budget); err != nil {
+	if err := x.admit(); err != nil {
 		x.fail(err)
 		return
 	}
-	defer x.leave(e.budget)
-	if err := x.authorize(m.needs); err != nil {
+	if err := x.checkHeaders(e, m); err != nil {
 		x.fail(err)
 		return
 	}
-	if err := x.begin(started); err != nil {
+	if err := x.begin(); err != nil {
 		x.fail(err)
 		return
 	}
-	ctx, cancel := context.WithDeadline(x.r.Context(), x.deadline)
-	defer cancel()
-	x.ctx = ctx
 	if err := m.handle(x); err != nil {
 		x.fail(err)
 	}
 }
 
 // begin reads what every route understands: query and Quorate-Timeout.
-func (x *exchange) begin(started time.Time) error {
-	x.timeout = kv.RequestTimeoutDefault
+func (x *exchange) begin() error {
+	var timeout time.Duration
 	if v, ok, err := x.header("Quorate-Timeout"); err != nil {
 		return err
 	} else if ok {
@@ -165,9 +181,9 @@ func (x *exchange) begin(started time.Time) error {
 			p := invalid("Quorate-Timeout: want a duration like 2s, above 0 and at most " + kv.RequestTimeoutMax.String())
 			return p
 		}
-		x.timeout = d
+		timeout = d
 	}
-	x.deadline = started.Add(x.timeout)
+	x.gate.Start(timeout)
 	if x.r.URL.RawQuery == "" {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package httpd
 
 import (
-	"context"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -13,7 +12,6 @@ import (
 // Pages of a stream are small: the first line leaves soon, and little is held.
 const (
 	streamPageItems = 1000
-	streamPageBytes = 1 << 20
 	// streamWriteBytes is after how much of a page it is written.
 	streamWriteBytes = 256 << 10
 )
@@ -133,7 +131,7 @@ func (s *Server) scan(x *exchange) error {
 	}
 	req, paged := &rq.req, rq.req
 	if rq.cursor != "" {
-		if err := resume(&paged, rq.cursor); err != nil {
+		if err := x.resumeScan(&paged, rq.cursor); err != nil {
 			return err
 		}
 	}
@@ -145,7 +143,7 @@ func (s *Server) scan(x *exchange) error {
 			return err
 		}
 	}
-	page, err := x.scanPage(paged, kv.ScanBytesMax)
+	page, err := x.gate.Scan(paged, kv.ScanBytesMax)
 	if err != nil {
 		return err
 	}
@@ -171,7 +169,7 @@ func (s *Server) scan(x *exchange) error {
 // cut chooses the version at which all pages of a scan are read, unless it has one.
 func (x *exchange) cut(paged *kv.ScanRequest) (err error) {
 	if paged.Read.At == 0 && paged.Read.Consistency != kv.Stale {
-		paged.Read.At, err = x.data().Cut(x.ctx, kv.Span{Start: paged.Start, End: paged.End})
+		paged.Read.At, err = x.gate.Cut(kv.Span{Start: paged.Start, End: paged.End})
 	}
 	return err
 }
@@ -193,23 +191,6 @@ func (x *exchange) pageServedBy(req, paged *kv.ScanRequest, served []kv.Served) 
 		}
 	}
 	x.servedBy(served, req.Read.Consistency)
-}
-
-// scanPage reads one page of at most limit bytes, in its turn.
-func (x *exchange) scanPage(req kv.ScanRequest, limit int64) (kv.Page, error) {
-	allowed, err := x.awaitPage(x.ctx, limit)
-	if err != nil {
-		return kv.Page{}, err
-	}
-	held, used := x.share.answers, int64(0)
-	defer func() { x.settlePace(allowed, used) }()
-	req.LimitBytes = int(x.takePage(allowed))
-	page, err := x.data().Scan(x.ctx, req)
-	if err != nil {
-		return page, err
-	}
-	used = bytesOf(&page)
-	return page, x.settlePage(held, used)
 }
 
 // nextLink returns the Link header (RFC 8288) to the next page: the same
@@ -265,12 +246,7 @@ func (x *exchange) servedBy(served []kv.Served, asked kv.Consistency) {
 // is the cursor to go on with. The deadline applies to each page, and a client
 // has as long to take one.
 func (s *Server) streamScan(x *exchange, req *kv.ScanRequest, paged kv.ScanRequest) error {
-	if !x.enterStream() {
-		return refusal(kv.CodeOverloaded, "too many streams at this node")
-	}
-	defer x.leaveStream()
-	// For its whole life: a page and what of it is written next.
-	if err := x.countAnswer(streamPageBytes + streamWriteBytes); err != nil {
+	if err := x.gate.OpenStream(streamWriteBytes); err != nil {
 		return err
 	}
 	if err := x.cut(&paged); err != nil {
@@ -282,7 +258,7 @@ func (s *Server) streamScan(x *exchange, req *kv.ScanRequest, paged kv.ScanReque
 		if st.left > 0 {
 			paged.Limit = min(streamPageItems, st.left)
 		}
-		page, err := st.page(paged, first)
+		page, err := x.gate.StreamPage(paged, first)
 		if err != nil && first {
 			return err
 		}
@@ -322,31 +298,6 @@ type stream struct {
 	left int // items and prefixes before the limit
 }
 
-// page reads the next page. The first has the request's own deadline, each
-// further one as long again.
-func (st *stream) page(req kv.ScanRequest, first bool) (kv.Page, error) {
-	x := st.x
-	select {
-	case <-x.s.drain:
-		return kv.Page{}, &kv.Error{Code: kv.CodeDraining, Detail: "the node is going out of service; go on at another"}
-	default:
-	}
-	ctx := x.ctx
-	if !first {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(x.r.Context(), x.timeout)
-		defer cancel()
-	}
-	allowed, err := x.awaitPage(ctx, streamPageBytes)
-	if err != nil {
-		return kv.Page{}, err
-	}
-	req.LimitBytes = int(allowed)
-	page, err := x.data().Scan(ctx, req)
-	x.settlePace(allowed, bytesOf(&page))
-	return page, err
-}
-
 // start sends the header. The server's read timeout would look like a client
 // that went away in the middle of a long stream.
 func (w lineWriter) start(contentType []string) {
@@ -361,7 +312,7 @@ func (w lineWriter) start(contentType []string) {
 func (w lineWriter) deadlines() {
 	err := w.rc.SetReadDeadline(time.Time{})
 	if err == nil {
-		err = w.rc.SetWriteDeadline(time.Now().Add(w.x.timeout))
+		err = w.rc.SetWriteDeadline(time.Now().Add(w.x.gate.Timeout()))
 	}
 	if err != nil {
 		w.x.s.log.Debug("stream without deadlines", "error", err)

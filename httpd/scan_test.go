@@ -244,7 +244,7 @@ func TestStreamEndsWhenTheServerDrains(t *testing.T) {
 	calls := 0
 	r.data.fail = func(context.Context, string) error {
 		if calls++; calls == 2 { // after the cut, with the first page
-			r.server.drainOnce.Do(func() { close(r.server.drain) })
+			r.server.gateway.Drain()
 		}
 		return nil
 	}

@@ -1,24 +1,24 @@
 package httpd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
-	"runtime"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/mux"
 
 	"github.com/quorate-db/quorate/httpd/h1"
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 )
 
-// Options configures a Server. Data, Cluster and Health are required.
+// Options configures a Server. Cluster, Health and either Data or Gateway are required.
 type Options struct {
 	Data    Data
 	Cluster Cluster
@@ -36,6 +36,14 @@ type Options struct {
 	// AllowedHosts are host names under which clients without tokens may reach this
 	// node, beside IP addresses, localhost and what the cluster's nodes advertise.
 	AllowedHosts []string
+	// FoundedAtLevel1 reports whether the release of kv.Level1 founded the cluster; nil = no. That
+	// release computed other fingerprints of requests, and its clusters keep them, so that they
+	// recognize a retry across the upgrade.
+	FoundedAtLevel1 func() bool
+
+	// Origin returns the cluster's id, "" while this node does not know it, and the time of its
+	// founding, 0 if that is not known. With them, cursors of other clusters are refused. It may be nil.
+	Origin func() (id string, foundedMs int64)
 
 	// Now is the clock that dates request ids; nil: time.Now.
 	Now func() time.Time
@@ -44,6 +52,10 @@ type Options struct {
 	TLS *tls.Config
 
 	Limits Limits
+
+	// Gateway is what a node shares among its protocols. It takes the place of Data, Access, Now and
+	// all Limits except the timeouts. If it is nil, New makes one of those.
+	Gateway *gateway.Gateway
 }
 
 // Limits bounds the load of one node; a zero means the default in package kv.
@@ -102,16 +114,8 @@ type Server struct {
 	self    []string             // this node's id as a header value
 	openapi []byte
 
-	admission admission
-	budgets
-	waitingWrites   atomic.Int64
-	bodies, answers byteBudget
-	large           largeKeys
-	pool            sync.Pool // *exchange
-
-	draining  atomic.Bool
-	drain     chan struct{} // closed when draining begins
-	drainOnce sync.Once
+	gateway *gateway.Gateway
+	pool    sync.Pool // *exchange
 }
 
 // New makes a Server that does not listen yet.
@@ -119,29 +123,19 @@ func New(opts Options) *Server {
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
 	}
-	if opts.Now == nil {
-		opts.Now = time.Now
+	if opts.Gateway == nil {
+		opts.Gateway = opts.newGateway()
 	}
 	l := &opts.Limits
-	l.setDefaults()
+	l.setTimeouts()
 	s := &Server{
 		opts:    opts,
 		log:     opts.Logger,
 		origins: newOrigins(opts.AllowedHosts, opts.TLS != nil),
 		self:    []string{opts.Self.String()},
 		openapi: openAPIDocument(),
-		budgets: budgets{
-			data:    budget{max: int64(l.DataInFlight)},
-			control: budget{max: int64(l.ControlInFlight)},
-			streams: budget{max: int64(l.StreamsInFlight)},
-			watches: budget{max: int64(l.WatchesInFlight)},
-			probes:  budget{max: int64(l.ProbesInFlight)},
-		},
-		bodies:  byteBudget{max: l.BodyBytesInFlight},
-		answers: byteBudget{max: l.AnswerBytesInFlight},
-		drain:   make(chan struct{}),
+		gateway: opts.Gateway,
 	}
-	s.admission.limits = l
 	s.pool.New = func() any { return &exchange{s: s} }
 	s.mux, s.pages = s.routes(), s.consoleRoutes()
 	s.conns = h1.New(&http.Server{
@@ -152,42 +146,40 @@ func New(opts Options) *Server {
 		IdleTimeout:       l.IdleTimeout,
 		MaxHeaderBytes:    kv.HeaderBytesMax,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: streamsPerConnection},
-		ConnContext:       s.admission.within,
-		ConnState:         s.admission.onState,
+		ConnContext:       s.withPlace,
+		ConnState:         s.onState,
 		ErrorLog:          slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
-	}, h1.Options{Prefix: keyPrefix, TLS: opts.TLS, Logger: opts.Logger, CloseGrace: l.CloseGrace, Admit: s.admission.admitOrRefuse})
+	}, h1.Options{Prefix: keyPrefix, TLS: opts.TLS, Logger: opts.Logger, CloseGrace: l.CloseGrace, Admit: s.admitOrRefuse})
 	return s
 }
 
-func (l *Limits) setDefaults() {
-	setDefault(&l.DataInFlight, kv.RequestsInFlightMax)
-	setDefault(&l.ControlInFlight, kv.ControlInFlightMax)
-	setDefault(&l.StreamsInFlight, kv.StreamsInFlightMax)
-	setDefault(&l.WatchesInFlight, kv.WatchesInFlightMax)
-	setDefault(&l.ProbesInFlight, kv.ProbesInFlightMax)
-	setDefault(&l.BodyBytesInFlight, kv.BodyBytesInFlightMax)
-	setDefault(&l.AnswerBytesInFlight, kv.AnswerBytesInFlightMax)
-	// A node that has no descriptors left for its files dies.
-	room := min(kv.ConnectionsMax, descriptors()/2)
-	setDefault(&l.Connections, room)
-	setDefault(&l.ConnectionsPerClient, min(kv.ConnectionsPerClientMax, max(1, room/2)))
-	setDefault(&l.ConnectionsReserve, kv.ConnectionsReserve)
-	setDefault(&l.DataPerClient, kv.RequestsPerClientMax)
-	setDefault(&l.StreamsPerClient, kv.StreamsPerClientMax)
-	setDefault(&l.WatchesPerClient, kv.WatchesPerClientMax)
-	setDefault(&l.BodyBytesPerClient, kv.BodyBytesPerClientMax)
-	setDefault(&l.AnswerBytesPerClient, kv.AnswerBytesPerClientMax)
-	setDefault(&l.LargeBytesPerClient, int64(runtime.GOMAXPROCS(0))*kv.LargeBytesPerProcessor)
-	setDefault(&l.HeaderTimeout, headerTimeoutDefault)
-	setDefault(&l.IdleTimeout, idleTimeoutDefault)
-	setDefault(&l.CloseGrace, closeGraceDefault)
+// newGateway returns a gateway for this server alone.
+func (o *Options) newGateway() *gateway.Gateway {
+	l := &o.Limits
+	return gateway.New(gateway.Options{Data: o.Data, Access: o.Access, Now: o.Now, Limits: gateway.Limits{
+		DataInFlight:         l.DataInFlight,
+		ControlInFlight:      l.ControlInFlight,
+		StreamsInFlight:      l.StreamsInFlight,
+		WatchesInFlight:      l.WatchesInFlight,
+		ProbesInFlight:       l.ProbesInFlight,
+		BodyBytesInFlight:    l.BodyBytesInFlight,
+		AnswerBytesInFlight:  l.AnswerBytesInFlight,
+		Connections:          l.Connections,
+		ConnectionsReserve:   l.ConnectionsReserve,
+		DataPerClient:        l.DataPerClient,
+		StreamsPerClient:     l.StreamsPerClient,
+		WatchesPerClient:     l.WatchesPerClient,
+		BodyBytesPerClient:   l.BodyBytesPerClient,
+		AnswerBytesPerClient: l.AnswerBytesPerClient,
+		ConnectionsPerClient: l.ConnectionsPerClient,
+		LargeBytesPerClient:  l.LargeBytesPerClient,
+	}})
 }
 
-func setDefault[T comparable](v *T, fallback T) {
-	var zero T
-	if *v == zero {
-		*v = fallback
-	}
+func (l *Limits) setTimeouts() {
+	l.HeaderTimeout = cmp.Or(l.HeaderTimeout, headerTimeoutDefault)
+	l.IdleTimeout = cmp.Or(l.IdleTimeout, idleTimeoutDefault)
+	l.CloseGrace = cmp.Or(l.CloseGrace, closeGraceDefault)
 }
 
 // Handler returns the handler of all routes, for use in another server.
@@ -206,62 +198,28 @@ func (s *Server) Serve(l net.Listener) error {
 // request in flight was answered. When ctx is done, it closes what is left and returns the context's
 // error.
 func (s *Server) Shutdown(ctx context.Context) error {
-	s.draining.Store(true)
-	s.drainOnce.Do(func() { close(s.drain) })
+	s.gateway.Drain()
 	return s.conns.Shutdown(ctx)
 }
 
 // InFlight returns how many requests of each kind are being served.
 func (s *Server) InFlight() (data, control, streams int) {
-	return int(s.data.n.Load()), int(s.control.n.Load()), int(s.streams.n.Load())
+	f := s.gateway.Figures()
+	return f.Data, f.Control, f.Streams
 }
 
 // Watches returns how many watches there are.
-func (s *Server) Watches() int { return int(s.watches.n.Load()) }
+func (s *Server) Watches() int { return s.gateway.Figures().Watches }
 
 // WaitingWrites returns how many of the watches are writes that wait for their key to be removed.
-func (s *Server) WaitingWrites() int { return int(s.waitingWrites.Load()) }
+func (s *Server) WaitingWrites() int { return s.gateway.Figures().WaitingWrites }
 
 // Probes returns how many requests for health and metrics are being served.
-func (s *Server) Probes() int { return int(s.probes.n.Load()) }
+func (s *Server) Probes() int { return s.gateway.Figures().Probes }
 
 // Connections returns how many connections of clients there are, how many of the reserve
 // beside them, and how many were refused since the start.
-func (s *Server) Connections() (inside, reserved int, refused int64) { return s.admission.figures() }
-
-// budgets bound the requests of each kind.
-type budgets struct{ data, control, streams, watches, probes budget }
-
-// budget bounds how many requests run at once.
-type budget struct {
-	n   atomic.Int64
-	max int64
+func (s *Server) Connections() (inside, reserved int, refused int64) {
+	f := s.gateway.Figures()
+	return f.Connections, f.Reserved, f.Refused
 }
-
-func (b *budget) enter() bool {
-	if b.n.Add(1) > b.max {
-		b.n.Add(-1)
-		return false
-	}
-	return true
-}
-
-func (b *budget) leave() { b.n.Add(-1) }
-
-// byteBudget bounds bytes that are held.
-type byteBudget struct {
-	n   atomic.Int64
-	max int64
-}
-
-func (b *byteBudget) take(bytes int64) bool {
-	if b.n.Add(bytes) > b.max {
-		b.n.Add(-bytes)
-		return false
-	}
-	return true
-}
-
-func (b *byteBudget) free() int64 { return max(0, b.max-b.n.Load()) }
-
-func (b *byteBudget) give(bytes int64) { b.n.Add(-bytes) }

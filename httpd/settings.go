@@ -48,12 +48,12 @@ func readConfig(body []byte, c *kv.ClusterConfig) (fieldSet, error) {
 	return fieldSet(seen), r.end()
 }
 
-// missing names the settings that are not in the set.
+// missing names the required settings that are not in the set.
 func (f fieldSet) missing() string {
 	var names []string
-	for i, name := range configFields {
-		if (f|fieldRevision)&(1<<i) == 0 {
-			names = append(names, name)
+	for i, s := range kv.Settings {
+		if !s.Optional && f&(fieldRevision<<(i+1)) == 0 {
+			names = append(names, s.Name)
 		}
 	}
 	return strings.Join(names, ", ")

@@ -35,7 +35,7 @@ func (s *Server) getShards(x *exchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	shards, err := s.opts.Cluster.Shards(x.ctx)
+	shards, err := s.opts.Cluster.Shards(x.ctx())
 	if err != nil {
 		return err
 	}
@@ -44,11 +44,11 @@ func (s *Server) getShards(x *exchange) error {
 	case byKey:
 		shards = slices.DeleteFunc(slices.Clone(shards), func(sh kv.ShardInfo) bool { return !owns(sh.Descriptor, key) })
 	case top > 0:
-		nodes, err := s.opts.Cluster.Nodes(x.ctx)
+		nodes, err := s.opts.Cluster.Nodes(x.ctx())
 		if err != nil {
 			return err
 		}
-		cluster, err := s.opts.Cluster.Cluster(x.ctx)
+		cluster, err := s.opts.Cluster.Cluster(x.ctx())
 		if err != nil {
 			return err
 		}
@@ -123,7 +123,7 @@ func living(sh *kv.ShardInfo, alive map[kv.NodeID]bool) (living, voters int) {
 
 // owns reports whether a shard's range holds a key.
 func owns(d *kvpb.ShardDescriptor, key []byte) bool {
-	return string(d.GetStart()) <= string(key) && (len(d.GetEnd()) == 0 || string(key) < string(d.GetEnd())) &&
+	return kv.Span{Start: d.GetStart(), End: d.GetEnd()}.Contains(key) &&
 		kv.ShardID(d.GetShard()) != kv.MetaShard
 }
 
@@ -136,7 +136,7 @@ func (s *Server) getShard(x *exchange) error {
 	if err != nil {
 		return invalid("shard: want a decimal number")
 	}
-	shards, err := s.opts.Cluster.Shards(x.ctx)
+	shards, err := s.opts.Cluster.Shards(x.ctx())
 	if err != nil {
 		return err
 	}

@@ -1,10 +1,10 @@
 package httpd
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -21,7 +21,8 @@ const terraformPrefix = "/v1/terraform/"
 //     has lost the lock is never applied.
 //  2. more exists if and only if first has kv.ValueBytesMax bytes.
 type terraformState struct {
-	x *exchange
+	x    *exchange
+	body []byte // of the request
 
 	lock   []byte // the id of the lock; absent = not locked
 	holder []byte // the description that its client sent, as JSON
@@ -38,7 +39,7 @@ func (x *exchange) terraform() (t terraformState, id string, err error) {
 	}
 	key := func(suffix string) []byte { return []byte(name + suffix) }
 	id, _ = x.query.take("ID")
-	return terraformState{x, key("/lock"), key("/lock/holder"), key("/state"), key("/state/more")}, id, x.query.done()
+	return terraformState{x, nil, key("/lock"), key("/lock/holder"), key("/state"), key("/state/more")}, id, x.query.done()
 }
 
 // getTerraform serves GET of a state.
@@ -47,7 +48,7 @@ func (s *Server) getTerraform(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	reading, err := x.data().Get(x.ctx, t.first, kv.ReadOptions{Consistency: kv.Linearizable})
+	reading, err := x.gate.Get(t.first, kv.ReadOptions{Consistency: kv.Linearizable})
 	if err != nil {
 		return err
 	}
@@ -57,7 +58,9 @@ func (s *Server) getTerraform(x *exchange) error {
 	state := reading.Item.Value
 	if len(state) == kv.ValueBytesMax {
 		// A write may come between two reads. A transaction reads both parts at one moment.
-		written, err := x.data().Txn(x.ctx, &kvpb.Txn{Then: []*kvpb.Op{getOp(t.first), getOp(t.more)}}, nil)
+		var terms gateway.Write
+		terms.Fences, terms.BadFences = x.fences()
+		written, err := x.gate.Txn(&kvpb.Txn{Then: []*kvpb.Op{getOp(t.first), getOp(t.more)}}, terms)
 		if err != nil {
 			return err
 		}
@@ -66,7 +69,7 @@ func (s *Server) getTerraform(x *exchange) error {
 			state = append(state, op.GetItem().GetValue()...)
 		}
 	}
-	if err := x.takeAnswer(int64(len(state))); err != nil {
+	if err := x.gate.HoldAnswer(int64(len(state))); err != nil {
 		return err
 	}
 	x.replyJSON(state)
@@ -80,12 +83,7 @@ func (s *Server) putTerraform(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	if len(x.r.Header["Quorate-Timeout"]) == 0 {
-		x.deadline = x.deadline.Add(kv.RequestTimeoutMax - x.timeout)
-		ctx, cancel := context.WithDeadline(x.r.Context(), x.deadline)
-		defer cancel()
-		x.ctx = ctx
-	}
+	x.gate.Allow(kv.RequestTimeoutMax)
 	if err := x.plainBody(); err != nil {
 		return err
 	}
@@ -93,6 +91,7 @@ func (s *Server) putTerraform(x *exchange) error {
 	if err != nil {
 		return err
 	}
+	t.body = state
 	more := deleteOp(t.more)
 	if len(state) >= kv.ValueBytesMax {
 		more = putOp(t.more, state[kv.ValueBytesMax:])
@@ -160,6 +159,7 @@ func (x *exchange) terraformLock() (t terraformState, id string, body []byte, er
 	if body, err = x.readBody(kv.RawBodyBytesMax); err != nil || len(body) == 0 {
 		return t, id, nil, err
 	}
+	t.body = body
 	var info struct{ ID string }
 	if err := json.Unmarshal(body, &info); err != nil {
 		return t, "", nil, invalid("the body does not describe a lock: " + err.Error())
@@ -181,7 +181,14 @@ func (t *terraformState) write(guard *kvpb.Guard, ops ...*kvpb.Op) (*terraformHo
 		txn.Guards = []*kvpb.Guard{guard}
 		txn.Otherwise = []*kvpb.Op{getOp(t.lock), getOp(t.holder)}
 	}
-	written, err := t.x.data().Txn(t.x.ctx, txn, nil)
+	terms, err := t.x.writeTerms(t.body)
+	if err != nil {
+		return nil, err
+	}
+	written, err := t.x.gate.Txn(txn, terms)
+	if written.Replayed {
+		t.x.w.Header()[headerReplayed] = headerTrue
+	}
 	if err != nil || written.Result.Succeeded {
 		return nil, err
 	}

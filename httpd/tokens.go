@@ -29,7 +29,7 @@ func (s *Server) getTokens(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	all, err := tokens.Tokens(x.ctx)
+	all, err := tokens.Tokens(x.ctx())
 	if err != nil {
 		return err
 	}
@@ -41,18 +41,16 @@ func (s *Server) getOwnToken(x *exchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	if x.caller.who == nil {
+	token := x.gate.Token()
+	if token == nil {
 		return x.refused(kv.CodeNotFound, "this node accepts requests without a token")
 	}
-	return x.reply(api.TokenOf(&x.caller.who.Token))
+	return x.reply(api.TokenOf(token))
 }
 
 // createToken serves POST /v1/tokens. Its answer is the one place where the token is
 // shown.
 func (s *Server) createToken(x *exchange) error {
-	if err := x.unrepeatable(); err != nil {
-		return err
-	}
 	if err := x.plain(); err != nil {
 		return err
 	}
@@ -69,8 +67,8 @@ func (s *Server) createToken(x *exchange) error {
 	if err := order.Validate(); err != nil {
 		return invalid(err.Error())
 	}
-	x.caller.target = order.ID
-	made, err := tokens.CreateToken(x.ctx, order)
+	x.target = order.ID
+	made, err := tokens.CreateToken(x.ctx(), order)
 	if err != nil {
 		return err
 	}
@@ -142,9 +140,6 @@ func (r *reader) grant(names fields) (g kv.Grant) {
 
 // revokeToken serves DELETE /v1/tokens/{id}.
 func (s *Server) revokeToken(x *exchange) error {
-	if err := x.unrepeatable(); err != nil {
-		return err
-	}
 	if err := x.plain(); err != nil {
 		return err
 	}
@@ -159,7 +154,7 @@ func (s *Server) revokeToken(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	gone, err := tokens.RevokeToken(x.ctx, id)
+	gone, err := tokens.RevokeToken(x.ctx(), id)
 	if err != nil {
 		return err
 	}

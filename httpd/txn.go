@@ -60,11 +60,11 @@ func (s *Server) runTxn(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	id, err := x.requestID(body)
+	terms, err := x.writeTerms(body)
 	if err != nil {
 		return err
 	}
-	written, err := x.data().Txn(x.ctx, txn, id)
+	written, err := x.gate.Txn(txn, terms)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/quorate-db/quorate/httpd/console"
+	"github.com/quorate-db/quorate/internal/gateway"
 )
 
 // uiPrefix is what stands before the name of a file of the console in a path.
@@ -25,7 +26,7 @@ var (
 // hold nothing of the cluster, so they need no token; the requests of the page do.
 func (s *Server) consoleRoutes() map[string]*endpoint {
 	serve := func(route string, handle func(*exchange) error) *endpoint {
-		return &endpoint{route: route, budget: &s.control, allow: "GET, HEAD", methods: []method{{http.MethodGet, needNothing, handle}}}
+		return &endpoint{route: route, class: gateway.ClassControl, allow: "GET, HEAD", methods: []method{{http.MethodGet, gateway.NeedNothing, "", handle}}}
 	}
 	files := console.Files()
 	page := func(x *exchange) error { return x.replyFile(files[console.Page]) }
@@ -101,7 +102,7 @@ func (x *exchange) connectable() []string {
 // What the console of another node of the cluster may send, and see of the answers.
 var (
 	headerAllowHeaders  = []string{"Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match"}
-	headerExposeHeaders = []string{"Date, ETag, Quorate-Expires, Quorate-Served-By, Quorate-Shard"}
+	headerExposeHeaders = []string{"Date, ETag, Quorate-Cluster, Quorate-Expires, Quorate-Lease, Quorate-Served-By, Quorate-Shard"}
 	headerMaxAge        = []string{"600"}
 	headerVaryOrigin    = []string{"Origin"}
 )

@@ -33,7 +33,7 @@ func TestWriteWaits(t *testing.T) {
 	for r.server.WaitingWrites() == 0 {
 		time.Sleep(time.Millisecond)
 	}
-	r.server.draining.Store(true)
+	r.server.gateway.Drain()
 	r.want(<-answers, 503, "draining", "not-applied")
 }
 
@@ -55,5 +55,24 @@ func TestWritesThatCannotWait(t *testing.T) {
 		{http.MethodPost, "op=add&delta=1&wait=1s", []string{"If-None-Match", "*"}},
 	} {
 		r.want(r.do(bad.method, keyPrefix+"k?"+bad.query, "", bad.headers...), 400, "invalid", "not-applied")
+	}
+}
+
+func TestHooksKnowWhichRequestsWaited(t *testing.T) {
+	r := newRig(t)
+	for _, c := range []struct {
+		method, target string
+		status         int
+		waited         bool
+	}{
+		{"PUT", "lock", 201, false},
+		{"PUT", "lock?wait=200ms", 412, true},
+		{"GET", "lock?wait=10ms", 304, true},
+		{"GET", "absent", 404, false},
+	} {
+		r.want(r.do(c.method, keyPrefix+c.target, "", "If-None-Match", "*"), c.status)
+		if got := (<-r.infos).Waited; got != c.waited {
+			t.Errorf("%s %s: Waited is %t", c.method, c.target, got)
+		}
 	}
 }

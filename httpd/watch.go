@@ -1,13 +1,13 @@
 package httpd
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -19,14 +19,14 @@ const (
 	watchWait = 30 * time.Second
 	// watchBufferKept is how large a buffer a watch keeps while there are no changes.
 	watchBufferKept = 4 << 10
-	// holdRetry is how often a watch looks whether there is room for large changes.
-	holdRetry = 20 * time.Millisecond
 )
 
 // watchRequest is a watch with the parameters that concern only its form.
 type watchRequest struct {
 	kv.WatchRequest
-	deletes bool          // only deletions
+	cluster string // that Since is from; "" = not stated
+	resumed bool   // Since is from Last-Event-ID
+	filter  gateway.Filter
 	initial bool          // begin with the state of the ranges
 	wait    time.Duration // for one answer; 0 = not given
 }
@@ -41,12 +41,15 @@ func (x *exchange) watchParams() (req watchRequest, err error) {
 	if id, sent, err := x.header("Last-Event-Id"); err != nil {
 		return req, err
 	} else if sent { // by a browser that connects again to the same URL
-		since, given = id, true
+		since, given, req.resumed = id, true, true
 	}
 	if given {
 		if req.Since, err = kv.ParseVersion(since); err != nil {
 			return req, invalid("since: " + err.Error())
 		}
+	}
+	if req.cluster, err = x.claimedCluster(); err != nil {
+		return req, err
 	}
 	if req.KeysOnly, err = q.flag("keys_only"); err != nil {
 		return req, err
@@ -61,26 +64,12 @@ func (x *exchange) watchParams() (req watchRequest, err error) {
 		if events != "delete" || req.initial {
 			return req, invalid(`events: can only be "delete", and not with initial`)
 		}
-		req.deletes, req.KeysOnly = true, true
+		req.filter.Deletes, req.KeysOnly = true, true
 	}
 	if req.wait, err = q.wait(); err != nil {
 		return req, err
 	}
 	return req, q.done()
-}
-
-// wanted leaves out the changes that the client has not asked for.
-func (r *watchRequest) wanted(got kv.Changes) kv.Changes {
-	if r.deletes {
-		all := got.Changes
-		got.Changes = nil
-		for _, c := range all {
-			if c.Deleted {
-				got.Changes = append(got.Changes, c)
-			}
-		}
-	}
-	return got
 }
 
 // wait takes the time that a request waits for changes, 0 if there is none.
@@ -104,7 +93,7 @@ func (s *Server) watch(x *exchange) error {
 		return err
 	}
 	w := watching{lineWriter: lineWriter{x: x, rc: http.NewResponseController(x.w)}, watchRequest: req}
-	w.events = strings.HasPrefix(x.r.Header.Get("Accept"), headerEvents[0])
+	w.events = x.wantsEvents()
 	once := false
 	if !w.events {
 		preferred := formatNDJSON
@@ -123,10 +112,14 @@ func (s *Server) watch(x *exchange) error {
 	if once && req.initial {
 		return invalid("initial: only streams begin with the state; for JSON, scan the range with snapshot=true and continue from its version")
 	}
-	if !x.enterWatch() {
-		return refusal(kv.CodeOverloaded, "too many watches at this node")
+	if err := x.checkCursor(&req); req.initial && kv.CodeOf(err) == kv.CodeCursorExpired {
+		w.Since = 0
+	} else if err != nil {
+		return err
 	}
-	defer x.leaveWatch()
+	if err := x.gate.EnterWatch(); err != nil {
+		return err
+	}
 	if once {
 		return x.awaitChanges(req)
 	}
@@ -135,22 +128,9 @@ func (s *Server) watch(x *exchange) error {
 
 // awaitChanges answers with the next changes, or with none when the time is over.
 func (x *exchange) awaitChanges(req watchRequest) error {
-	if req.wait == 0 {
-		req.wait = watchWait
-	}
-	ctx, cancel := context.WithTimeout(x.r.Context(), req.wait)
-	defer cancel()
-	var got kv.Changes
-	for next, err := range x.data().Watch(ctx, req.WatchRequest) {
-		if err != nil {
-			return err
-		}
-		if got = req.wanted(next); len(got.Changes) > 0 || x.s.draining.Load() {
-			break
-		}
-	}
-	if got.Through == 0 {
-		return &kv.Error{Code: kv.CodeTimeout, Detail: "the watch could not begin in time; see quorate problems"}
+	got, err := x.gate.NextChanges(req.WatchRequest, req.filter, cmp.Or(req.wait, watchWait))
+	if err != nil {
+		return err
 	}
 	b := append(x.buf[:0], `{"events":[`...)
 	for i, c := range got.Changes {
@@ -160,8 +140,8 @@ func (x *exchange) awaitChanges(req watchRequest) error {
 		b = append(appendChange(b, c, req.KeysOnly), '}')
 	}
 	b = appendVersion(append(b, ']'), "version", uint64(got.Through))
-	x.buf = append(b, '}')
-	if err := x.takeAnswer(int64(len(x.buf))); err != nil {
+	x.buf = append(appendWaiting(b, got.Waiting), '}')
+	if err := x.gate.HoldAnswer(int64(len(x.buf))); err != nil {
 		return err
 	}
 	x.replyJSON(x.buf)
@@ -174,10 +154,8 @@ type watching struct {
 	watchRequest
 	events bool      // as server-sent events
 	marked time.Time // when something was written last
+	waits  time.Time // since when marks have said that the watch waits; zero = it does not
 }
-
-// errLeft ends a watch whose client does not read any more.
-var errLeft = errors.New("the client has left")
 
 // run writes until the client leaves or does not read for the request's timeout, the node shuts down,
 // or there is an error.
@@ -194,7 +172,7 @@ func (w *watching) run() error {
 	}
 	x := w.x
 	switch {
-	case err == nil || errors.Is(err, errLeft):
+	case err == nil || errors.Is(err, gateway.ErrLeft):
 		return nil
 	case x.status == 0:
 		return err
@@ -202,7 +180,7 @@ func (w *watching) run() error {
 	p := asProblem(err, true)
 	x.code, x.outcome = p.err.Code, p.err.Outcome
 	w.begin(0)
-	x.buf = append(p.appendJSON(append(x.buf, `{"type":"error","error":`...)), '}')
+	x.buf = appendErrorLine(x.buf, p)
 	w.end()
 	w.flush()
 	return nil
@@ -212,9 +190,8 @@ func (w *watching) run() error {
 // deadline may have passed: changes can be lost at any time.
 func (w *watching) snapshot() error {
 	x := w.x
-	ctx, cancel := context.WithTimeout(x.r.Context(), x.timeout)
-	defer cancel()
-	at, err := x.data().Cut(ctx, w.Spans...)
+	x.gate.Renew()
+	at, err := x.gate.Cut(w.Spans...)
 	if err != nil {
 		return err
 	}
@@ -229,7 +206,7 @@ func (w *watching) snapshot() error {
 	x.buf = append(appendVersion(append(x.buf, `{"type":"synced"`...), "version", uint64(at)), '}')
 	w.end()
 	if !w.flush() {
-		return errLeft
+		return gateway.ErrLeft
 	}
 	return nil
 }
@@ -237,9 +214,8 @@ func (w *watching) snapshot() error {
 // state writes a range as it is at one version.
 func (w *watching) state(req kv.ScanRequest, first bool) error {
 	x := w.x
-	pages := stream{lineWriter: w.lineWriter, req: &req}
 	for ; ; first = false {
-		page, err := pages.page(req, false)
+		page, err := x.gate.StreamPage(req, false)
 		if err != nil {
 			return err
 		}
@@ -253,7 +229,7 @@ func (w *watching) state(req kv.ScanRequest, first bool) error {
 			w.begin(0)
 			x.buf = append(appendItemMembers(append(x.buf, `{"type":"put",`...), item, w.KeysOnly), `,"initial":true}`...)
 			if w.end(); len(x.buf) >= streamWriteBytes && !w.flush() {
-				return errLeft
+				return gateway.ErrLeft
 			}
 		}
 		if !page.More {
@@ -266,62 +242,56 @@ func (w *watching) state(req kv.ScanRequest, first bool) error {
 // follow writes changes and marks.
 func (w *watching) follow() error {
 	x := w.x
-	ctx, cancel := context.WithCancel(x.r.Context())
-	defer cancel()
-	for got, err := range x.data().Watch(ctx, w.WatchRequest) {
+	answers := x.gate.Watch(w.WatchRequest)
+	if w.events && w.resumed && !w.initial {
+		answers = proven(answers)
+	}
+	for got, err := range answers {
 		if err != nil {
 			return err
 		}
-		got = w.wanted(got)
-		draining := x.s.draining.Load()
+		got = w.filter.Apply(got)
+		draining, turned := x.s.gateway.Draining(), w.noteWaiting(got.Waiting != "")
 		if x.status == 0 {
 			w.start()
-		} else if len(got.Changes) == 0 && time.Since(w.marked) < watchMark && !draining {
+		} else if len(got.Changes) == 0 && time.Since(w.marked) < watchMark && !draining && !turned {
 			continue
 		}
 		if x.method == http.MethodHead {
 			return nil
 		}
-		held, err := w.hold(&got)
-		if err != nil {
+		if err := x.gate.HoldChanges(got.Changes); err != nil {
 			return err
 		}
 		more := w.write(&got)
-		if held > 0 {
-			x.giveAnswer(held)
-		}
+		x.gate.DropAnswer()
 		if !more || draining {
 			return nil
+		}
+		if w.events && got.Waiting != "" && time.Since(w.waits) >= eventsPatience {
+			return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone, "this node gets no changes (%s): connect again", got.Waiting)
 		}
 	}
 	return nil
 }
 
-// hold counts large changes among the answers that the node holds in memory, until giveAnswer. Many
-// watches may be about to write the same large value, so it waits for its turn.
-func (w *watching) hold(got *kv.Changes) (int64, error) {
-	n := int64(0)
-	for _, c := range got.Changes {
-		n += int64(len(c.Item.Key) + len(c.Item.Value))
+// noteWaiting records whether the watch waits for a shard, and reports whether that is news.
+func (w *watching) noteWaiting(waits bool) bool {
+	if waits != w.waits.IsZero() {
+		return false
 	}
-	if n <= answerBytesSmall {
-		return 0, nil
+	if w.waits = (time.Time{}); waits {
+		w.waits = time.Now()
 	}
-	x := w.x
-	for until := time.Now().Add(x.timeout); ; {
-		err := x.countAnswer(n)
-		if err == nil {
-			return n, nil
-		}
-		if time.Now().After(until) {
-			return 0, err
-		}
-		select {
-		case <-time.After(holdRetry):
-		case <-x.r.Context().Done():
-			return 0, errLeft
-		}
+	return true
+}
+
+// appendWaiting appends why a watch does not advance, unless it does.
+func appendWaiting(b []byte, reason string) []byte {
+	if reason == "" {
+		return b
 	}
+	return appendString(append(b, `,"waiting":`...), reason)
 }
 
 // write writes changes, or a mark if there are none, and reports whether the client is still there.
@@ -345,10 +315,7 @@ func (w *watching) write(got *kv.Changes) bool {
 	if len(got.Changes) == 0 {
 		w.begin(uint64(got.Through))
 		x.buf = appendVersion(append(x.buf, `{"type":"mark"`...), "version", uint64(got.Through))
-		if got.Waiting != "" {
-			x.buf = appendString(append(x.buf, `,"waiting":`...), got.Waiting)
-		}
-		x.buf = append(x.buf, '}')
+		x.buf = append(appendWaiting(x.buf, got.Waiting), '}')
 		w.end()
 	}
 	return w.flush()
@@ -363,6 +330,7 @@ func (w *watching) start() {
 	if w.events {
 		contentType = headerEvents
 	}
+	w.x.w.Header()["X-Accel-Buffering"] = []string{"no"} // or nginx holds lines back until its buffer is full
 	w.lineWriter.start(contentType)
 	w.x.buf = w.x.buf[:0]
 }
@@ -409,49 +377,4 @@ func appendChange(b []byte, c *kvpb.Change, keysOnly bool) []byte {
 		b = appendVersion(b, "previous", c.Previous)
 	}
 	return b
-}
-
-// awaitKey reads a key after each of its changes, until there is news for the client or the time is
-// over.
-func (x *exchange) awaitKey(key []byte, opts kv.ReadOptions, cond *conditions, wait time.Duration) (reading kv.Reading, err error) {
-	if opts.At != 0 {
-		return reading, invalid("wait does not go with at: the past does not change")
-	}
-	if !x.enterWatch() {
-		return reading, refusal(kv.CodeOverloaded, "too many watches at this node")
-	}
-	defer x.leaveWatch()
-	get := func() error {
-		ctx, cancel := context.WithTimeout(x.r.Context(), x.timeout)
-		defer cancel()
-		reading, err = x.data().Get(ctx, key, opts)
-		return err
-	}
-	ctx, cancel := context.WithTimeout(x.r.Context(), wait)
-	defer cancel()
-	req := kv.WatchRequest{Spans: []kv.Span{kv.KeySpan(key)}, KeysOnly: true}
-	begun := false
-	for got, err := range x.data().Watch(ctx, req) {
-		if err != nil {
-			return reading, err
-		}
-		if !begun || len(got.Changes) > 0 {
-			if err := get(); err != nil || cond.news(reading.Item) {
-				return reading, err
-			}
-		}
-		if begun = true; x.s.draining.Load() {
-			return reading, nil
-		}
-	}
-	return reading, get()
-}
-
-// news reports whether a key is in another state than the client has. A client that names no version
-// has none.
-func (c *conditions) news(item *kvpb.Item) bool {
-	if !c.noneMatch.given {
-		return item != nil
-	}
-	return item == nil || !c.noneMatch.has(kv.Version(item.Version))
 }

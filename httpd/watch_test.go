@@ -143,15 +143,16 @@ func TestWatchesEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	resp.Body.Close()
-	for until := time.Now().Add(10 * time.Second); r.server.Watches() > 0 || r.server.data.n.Load() != 0; time.Sleep(time.Millisecond) {
+	for until := time.Now().Add(10 * time.Second); r.server.Watches() > 0 || r.server.gateway.Figures().Data != 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(until) {
-			t.Fatalf("%d watches and %d requests are counted, and the client has gone", r.server.Watches(), r.server.data.n.Load())
+			t.Fatalf("%d watches and %d requests are counted, and the client has gone", r.server.Watches(), r.server.gateway.Figures().Data)
 		}
 	}
 }
 
 // TestWatchHoldsLargeChanges: a node that holds too many answers refuses further large changes.
 func TestWatchHoldsLargeChanges(t *testing.T) {
+	const answerBytesSmall = 64 << 10 // the gateway counts larger ones
 	r := newRig(t, func(o *Options) { o.Limits.AnswerBytesInFlight = 3 * answerBytesSmall })
 	large := kv.Changes{Through: 12, Changes: []*kvpb.Change{{Item: &kvpb.Item{Key: []byte("a"), Value: make([]byte, 2*answerBytesSmall), Version: 12}}}}
 	r.data.watch = watchScript(&kv.Error{Code: kv.CodeInternal}, kv.Changes{Through: 10}, large, large)

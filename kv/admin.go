@@ -28,7 +28,8 @@ const (
 	OperationSplit      OperationKind = "split"
 	OperationMerge      OperationKind = "merge"
 	OperationRebalance  OperationKind = "rebalance"
-	OperationRecover    OperationKind = "recover" // a shard that has lost its majority
+	OperationRecover    OperationKind = "recover"  // a shard that has lost its majority
+	OperationKeyspace   OperationKind = "keyspace" // creates, changes or drops one
 )
 
 // OperationState is the progress of an operation. The last three are final.

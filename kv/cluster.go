@@ -10,6 +10,7 @@ type NodeInfo struct {
 	HTTPAddress string // host:port that clients reach
 	PeerAddress string // host:port that other nodes reach
 	Release     string // the version of its binary
+	Level       Level  // the newest that its release knows; 0 = not reported
 	Alive       bool   // has reported to the meta leader lately
 	LastSeenMs  int64  // when it last did, by the meta leader's clock; 0 = not since that leader was elected
 	Draining    bool
@@ -23,6 +24,7 @@ type NodeInfo struct {
 	Writes      float64   // that its leaders apply in a second
 	State       NodeState // "" = active
 	Manual      Manual
+	Disk        DiskUse
 }
 
 // Manual is what the web console needs to know of a node for the people in front of it. All of it
@@ -82,6 +84,8 @@ type ClusterInfo struct {
 	ShardsWithLeader  int
 	ReplicationFactor int
 	MetaLeader        NodeID
+	Level             Level // 0 = not known yet
+	BackupMs          int64 // when the last backup was completed, in milliseconds since the Unix epoch; 0 = never
 }
 
 // Check is one line of a readiness report.

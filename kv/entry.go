@@ -14,6 +14,7 @@ import (
 //	1  EntryFormatPlain
 //	2  EntryFormatTransactions: commands of transactions over several shards, conditions on
 //	   quantities and ranges, fences, and OP_TOUCH
+//	3  EntryFormat3: what Level3 adds
 //
 // Replicas of two releases have to compute the same from the same entry. So whatever
 // changes the result needs a new format: a new kind of command, operation or guard, a
@@ -21,12 +22,13 @@ import (
 //
 //  1. Let DecodeEntry read all formats, and EncodeEntry write the new one only for
 //     entries that need it.
-//  2. Propose such commands only once every node knows the new format. Until then an
-//     older replica would stop, and a shard could lose its majority.
+//  2. Propose such commands only once the cluster has the Level of the same number. Until
+//     then an older replica would stop, and a shard could lose its majority.
 const (
-	EntryFormat             = EntryFormatTransactions
+	EntryFormat             = EntryFormat3
 	EntryFormatPlain        = 1
 	EntryFormatTransactions = 2
+	EntryFormat3            = 3
 )
 
 // Stamp is what a leader adds to the commands of one log entry.
@@ -54,6 +56,8 @@ type Entry struct {
 	Index uint64
 	Term  uint64
 	Stamp Stamp
+	// Format is the entry's format, 0 for a Raft configuration.
+	Format uint32
 	// Commands is empty in the first entry of a leader's term: the state machine
 	// then lifts its last version to its ceiling, and its ceiling by at least one
 	// millisecond, so that the new leader starts above all that the old one used.
@@ -98,7 +102,11 @@ func EncodeEntry(stamp Stamp, commands []EntryCommand) ([]byte, error) {
 		Ceiling: uint64(stamp.Ceiling),
 		NowMs:   stamp.NowMs,
 	}
-	if len(commands) > 0 {
+	if len(commands) == 0 {
+		// The first entry of a term. Its format ends the rules by which a release of Level1 applied
+		// entries.
+		out.Format = EntryFormatTransactions
+	} else {
 		out.Commands = make([]*kvpb.LogCommand, len(commands))
 		slab := make([]kvpb.LogCommand, len(commands))
 		for i, c := range commands {
@@ -122,9 +130,10 @@ func DecodeEntry(index, term uint64, data []byte) (Entry, error) {
 		return Entry{}, fmt.Errorf("log entry %d: %w", index, NewerRelease(fmt.Sprintf("entry format %d", in.Format)))
 	}
 	e := Entry{
-		Index: index,
-		Term:  term,
-		Stamp: Stamp{Term: in.Term, Version: Version(in.Version), Ceiling: Version(in.Ceiling), NowMs: in.NowMs},
+		Index:  index,
+		Term:   term,
+		Format: in.Format,
+		Stamp:  Stamp{Term: in.Term, Version: Version(in.Version), Ceiling: Version(in.Ceiling), NowMs: in.NowMs},
 	}
 	if len(in.Commands) > 0 {
 		e.Commands = make([]EntryCommand, len(in.Commands))

@@ -3,6 +3,8 @@ package kv
 import (
 	"errors"
 	"fmt"
+
+	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
 // Outcome states whether a failed request was applied. Reads have OutcomeNone.
@@ -104,6 +106,8 @@ type Error struct {
 	Shard   ShardID // the shard that answered, where one did
 	Leader  NodeID  // CodeNotLeader: the leader, if known
 	Version Version // see CodeConditionFailed (0 = there is no such key) and CodeCursorExpired
+
+	Reason kvpb.Reason // why a keyspace has refused, if one has
 
 	Cause error // for logs; not sent over the wire
 }

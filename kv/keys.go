@@ -34,17 +34,18 @@ func CheckKey(key []byte, outcome Outcome) error {
 func CheckTxns(txns ...*kvpb.Txn) error {
 	parts, size := 0, 0
 	for _, txn := range txns {
-		for _, g := range txn.GetGuards() {
+		for g := range GuardsOf(txn) {
 			if err := checkGuard(g); err != nil {
 				return err
 			}
 		}
-		for _, ops := range [2][]*kvpb.Op{txn.GetThen(), txn.GetOtherwise()} {
-			for _, op := range ops {
-				if err := checkOp(op); err != nil {
-					return err
-				}
+		for op := range OpsOf(txn) {
+			if err := checkOp(op); err != nil {
+				return err
 			}
+		}
+		if err := checkStructure(txn); err != nil {
+			return err
 		}
 		p, s := SizeOf(txn)
 		parts, size = parts+p, size+s
@@ -60,24 +61,26 @@ func CheckTxns(txns ...*kvpb.Txn) error {
 
 // SizeOf returns what a transaction counts towards OpsMax and CommandBytesMax.
 func SizeOf(txn *kvpb.Txn) (parts, size int) {
-	for _, g := range txn.GetGuards() {
+	for g := range GuardsOf(txn) {
+		parts++
 		size += len(g.GetKey()) + len(g.GetEndKey()) + len(g.GetValue()) + 8*len(g.GetVersions())
 	}
-	for _, ops := range [2][]*kvpb.Op{txn.GetThen(), txn.GetOtherwise()} {
-		for _, op := range ops {
-			size += len(op.GetKey()) + len(op.GetValue()) + len(op.GetEndKey())
-		}
+	for op := range OpsOf(txn) {
+		parts++
+		size += len(op.GetKey()) + len(op.GetValue()) + len(op.GetEndKey())
 	}
-	return max(1, len(txn.GetGuards())+len(txn.GetThen())+len(txn.GetOtherwise())), size
+	return max(1, parts), size
 }
 
 func checkGuard(g *kvpb.Guard) error {
-	if err := CheckKey(g.GetKey(), OutcomeNotApplied); err != nil || g.Kind != kvpb.GuardKind_GUARD_UNCHANGED {
+	if err := CheckKey(g.GetKey(), OutcomeNotApplied); err != nil || g.Kind != kvpb.GuardKind_GUARD_UNCHANGED && g.Kind != kvpb.GuardKind_GUARD_COMPARE {
 		return err
 	}
 	switch {
 	case len(g.EndKey) > KeyBytesMax+1:
 		return Errorf(CodeKeyTooLong, OutcomeNotApplied, "a bound of %d bytes; the limit is %d", len(g.EndKey), KeyBytesMax+1)
+	case g.Kind == kvpb.GuardKind_GUARD_COMPARE:
+		return checkCompare(g)
 	case bytes.Compare(g.Key, g.EndKey) >= 0:
 		return Errorf(CodeInvalid, OutcomeNotApplied, "the range of a condition is empty")
 	case len(g.Versions) != 1:
@@ -87,12 +90,17 @@ func checkGuard(g *kvpb.Guard) error {
 }
 
 func checkOp(op *kvpb.Op) error {
+	if opNeedsKeyspace(op) {
+		if err := checkKeyspaceOp(op); err != nil {
+			return err
+		}
+	}
 	switch {
 	case len(op.GetValue()) > ValueBytesMax:
 		return Errorf(CodeTooLarge, OutcomeNotApplied, "a value of %d bytes; the limit is %d", len(op.Value), ValueBytesMax)
 	case len(op.GetContentType()) > ContentTypeBytesMax:
 		return Errorf(CodeInvalid, OutcomeNotApplied, "a content type of %d bytes; the limit is %d", len(op.ContentType), ContentTypeBytesMax)
-	case op.GetTtlMs() < 0 || op.GetTtlMs() > TTLMax.Milliseconds():
+	case op.GetTtlMs() < 0 || op.GetTtlMs() > TTLMax.Milliseconds() && op.Kind != kvpb.OpKind_OP_GRANT:
 		return Errorf(CodeInvalid, OutcomeNotApplied, "a time to live of %d ms; want 0 to %d", op.TtlMs, TTLMax.Milliseconds())
 	case op.GetKind() != kvpb.OpKind_OP_DELETE_RANGE:
 		return CheckKey(op.GetKey(), OutcomeNotApplied)

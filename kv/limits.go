@@ -60,8 +60,8 @@ const (
 	// RequestIDWindow is how long a shard remembers a request id and its result.
 	RequestIDWindow = 10 * time.Minute
 
-	// DiskReserveBytes is what a node keeps free on its disk: with less it refuses
-	// writes. On a small disk it is a twentieth.
+	// DiskReserveBytes is the free space below which a node of an older release refuses writes. For
+	// this release, see DiskReserve.
 	DiskReserveBytes = 64 << 20
 
 	// The HTTP edge. HeaderBytesMax bounds request line and headers: a key of
@@ -146,4 +146,33 @@ const (
 	// AuditMax bounds one answer of GET /v1/audit.
 	AuditDefault = 100
 	AuditMax     = 1000
+)
+
+// The limits of keyspaces.
+const (
+	KeyspacesMax         = 256
+	KeyspaceNameBytesMax = 63
+
+	// QuotaBytesDefault and QuotaBytesMax bound the live keys and values of a keyspace.
+	QuotaBytesDefault = 2 << 30
+	QuotaBytesMax     = 8 << 30
+
+	// LeasesMax bounds the leases of a keyspace. LeaseTTLMax is etcd's.
+	LeasesMax   = 100_000
+	LeaseTTLMin = 2 * time.Second
+	LeaseTTLMax = 9_000_000_000 * time.Second
+	// LeaseSparedMax bounds how long a lease is spared after a time in which it could not be renewed.
+	LeaseSparedMax = time.Minute
+
+	// RevisionKeysMax bounds the keys that one revision changes, and RevisionBytesMax those keys and the
+	// values that it writes. A lease has no more keys than one revision can delete.
+	RevisionKeysMax  = 100_000
+	RevisionBytesMax = 16 << 20
+	// RevisionMax bounds a revision that is loaded. It leaves room to count on.
+	RevisionMax = 1 << 62
+
+	// ComparedKeysMax bounds the keys in the range of a comparison, NestingMax the depth of transactions
+	// inside a transaction.
+	ComparedKeysMax = 10_000
+	NestingMax      = 8
 )

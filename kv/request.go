@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"bytes"
 	"time"
 
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -30,6 +29,8 @@ type ReadOptions struct {
 	MinVersion   Version       // wait until the replica has applied this version
 	View         *View         // one consistent state with other reads; nil = each read by itself
 	Locked       bool          // MultiGet: lock the keys meanwhile, because they change all the time
+	Keyspace     string        // not empty: fail unless the keys are in the open keyspace of this name
+	AtRevision   int64         // instead of At: read a keyspace as of this revision
 }
 
 // Served describes which node answered a request and how.
@@ -40,31 +41,16 @@ type Served struct {
 	// LastVersion is the version up to which nothing that was read can change any more: the
 	// shard's last one, or the one before Locked.
 	LastVersion Version
-	Locked      Version // of reads: the oldest lock of a transaction over several shards, 0 = none
-	NowMs       int64   // the shard's time
+	Locked      Version              // of reads: the oldest lock of a transaction over several shards, 0 = none
+	NowMs       int64                // the shard's time
+	Keyspace    *kvpb.KeyspaceStatus // of reads in a keyspace: its present, whatever was read
+	At          Version              // with ReadOptions.AtRevision: the version that made the revision
 }
 
 // Reading is the answer to a read of one key. A nil Item means that the key does not exist.
 type Reading struct {
 	Item   *kvpb.Item
 	Served Served
-}
-
-// Span is the range of keys [Start, End). An empty End has no bound.
-type Span struct{ Start, End []byte }
-
-// KeySpan returns the range that holds one key.
-func KeySpan(key []byte) Span { return Span{Start: key, End: append(bytes.Clone(key), 0)} }
-
-// Bounded returns the range with both ends: the least key, and what follows the greatest possible one.
-func (s Span) Bounded() Span {
-	if len(s.Start) == 0 {
-		s.Start = []byte{0}
-	}
-	if len(s.End) == 0 {
-		s.End = append(bytes.Repeat([]byte{0xff}, KeyBytesMax), 0)
-	}
-	return s
 }
 
 // ScanRequest asks for one page of a range, in order, over all shards.
@@ -111,6 +97,7 @@ type WatchRequest struct {
 	Since    Version // changes above it; 0 = those made from now on
 	KeysOnly bool
 	Touches  bool // also where only the expiry has changed
+	Previous bool // also what each change replaced, where it fits: see kvpb.Change
 }
 
 // Changes are the next changes that a watch has found, maybe none.
@@ -118,4 +105,7 @@ type Changes struct {
 	Changes []*kvpb.Change // by version, then key; all changes of a version come together
 	Through Version        // no other change at or below it will follow
 	Waiting string         // why the watch does not get any further; "" if it does
+	// Of a watch within one keyspace: Through as a revision, and the latest status that was seen.
+	ThroughRevision int64
+	Keyspace        *kvpb.KeyspaceStatus
 }

@@ -23,6 +23,7 @@ type ClusterConfig struct {
 	SnapshotRate      int64    `json:"snapshot_rate"`
 	MovesPerNode      int      `json:"moves_per_node"`
 	MovesPerCluster   int      `json:"moves_per_cluster"`
+	AutoFinalize      bool     `json:"auto_finalize"`
 }
 
 // ConfigChange holds the settings to change. Those that are nil stay as they are.
@@ -39,6 +40,7 @@ type ConfigChange struct {
 	SnapshotRate      *int64    `json:"snapshot_rate,omitempty"`
 	MovesPerNode      *int      `json:"moves_per_node,omitempty"`
 	MovesPerCluster   *int      `json:"moves_per_cluster,omitempty"`
+	AutoFinalize      *bool     `json:"auto_finalize,omitempty"`
 }
 
 // DefaultClusterConfig returns the settings of a new cluster.
@@ -69,6 +71,9 @@ type Setting struct {
 	// Field returns a pointer to the setting in a ClusterConfig: *int, *int64 for a number of
 	// bytes, *float64, *bool, *string or *Duration.
 	Field func(*ClusterConfig) any
+	// Optional is set for every setting that the first release did not have. A program that
+	// replaces all settings may not know it, and it then keeps its value.
+	Optional bool
 
 	valid func(*ClusterConfig) bool // nil = every value is
 	want  string                    // the valid values, for errors
@@ -96,7 +101,7 @@ var Settings = []Setting{
 		},
 		want: fmt.Sprintf("%s to %s", Duration(DeadGraceMin), Duration(DeadGraceMax)),
 	}, {
-		Name: "history", Help: "keep old versions of keys for this long; a backup must end within it",
+		Name: "history", Help: "keep old versions of keys for this long; a backup must end within it", Optional: true,
 		Field: func(c *ClusterConfig) any { return &c.History },
 		valid: func(c *ClusterConfig) bool {
 			d := time.Duration(c.History)
@@ -104,7 +109,7 @@ var Settings = []Setting{
 		},
 		want: fmt.Sprintf("%s to %s", Duration(HistoryMin), Duration(HistoryMax)),
 	}, {
-		Name: "backup_every", Help: "report a problem if the last backup is older than this; 0s = never",
+		Name: "backup_every", Help: "report a problem if the last backup is older than this; 0s = never", Optional: true,
 		Field: func(c *ClusterConfig) any { return &c.BackupEvery },
 		valid: func(c *ClusterConfig) bool {
 			d := time.Duration(c.BackupEvery)
@@ -117,10 +122,10 @@ var Settings = []Setting{
 		valid: func(c *ClusterConfig) bool { return c.SplitBytes == 0 || c.SplitBytes >= SplitBytesMin },
 		want:  fmt.Sprintf("0 (never) or at least %d", SplitBytesMin),
 	}, {
-		Name: "split_load", Help: "a shard whose leader serves more operations a second may split; 0 = never by load",
+		Name: "split_load", Help: "a shard whose leader serves more operations per second may split; 0 = never by load",
 		Field: func(c *ClusterConfig) any { return &c.SplitLoad },
 		valid: func(c *ClusterConfig) bool { return 0 <= c.SplitLoad && c.SplitLoad <= math.MaxFloat64 }, // not NaN either
-		want:  "operations a second, or 0 (never)",
+		want:  "operations per second, or 0 (never)",
 	}, {
 		Name: "merge_bytes", Help: "neighbouring shards merge if they are smaller than this together; 0 = never",
 		Field: func(c *ClusterConfig) any { return &c.MergeBytes },
@@ -137,10 +142,10 @@ var Settings = []Setting{
 		valid: func(c *ClusterConfig) bool { return len(c.LeaderZone) <= ZoneBytesMax },
 		want:  fmt.Sprintf("at most %d bytes", ZoneBytesMax),
 	}, {
-		Name: "snapshot_rate", Help: "limit for the snapshots that a node sends, in bytes a second; 0 = unlimited",
+		Name: "snapshot_rate", Help: "limit for the snapshots that a node sends, in bytes per second; 0 = unlimited",
 		Field: func(c *ClusterConfig) any { return &c.SnapshotRate },
 		valid: func(c *ClusterConfig) bool { return c.SnapshotRate == 0 || c.SnapshotRate >= SnapshotRateMin },
-		want:  fmt.Sprintf("0 (unlimited) or at least %d bytes a second", SnapshotRateMin),
+		want:  fmt.Sprintf("0 (unlimited) or at least %d bytes per second", SnapshotRateMin),
 	}, {
 		Name: "moves_per_node", Help: "maximum number of concurrent moves to or from a node",
 		Field: func(c *ClusterConfig) any { return &c.MovesPerNode },
@@ -151,6 +156,9 @@ var Settings = []Setting{
 		Field: func(c *ClusterConfig) any { return &c.MovesPerCluster },
 		valid: func(c *ClusterConfig) bool { return 1 <= c.MovesPerCluster && c.MovesPerCluster <= MovesPerClusterMax },
 		want:  fmt.Sprintf("1 to %d", MovesPerClusterMax),
+	}, {
+		Name: "auto_finalize", Help: "finalize an upgrade once all nodes run the new release; false = hold the level", Optional: true,
+		Field: func(c *ClusterConfig) any { return &c.AutoFinalize },
 	},
 }
 

@@ -15,6 +15,7 @@ func ToWire(err error) *kvpb.WireError {
 		Shard:   uint64(e.Shard),
 		Leader:  uint64(e.Leader),
 		Version: uint64(e.Version),
+		Reason:  e.Reason,
 	}
 }
 
@@ -30,5 +31,6 @@ func FromWire(w *kvpb.WireError) error {
 		Shard:   ShardID(w.Shard),
 		Leader:  NodeID(w.Leader),
 		Version: Version(w.Version),
+		Reason:  w.Reason,
 	}
 }

@@ -72,10 +72,11 @@ func everything(m *Metrics, shard kv.ShardID) {
 func standing(shards ...kv.ShardID) func() Snapshot {
 	return func() Snapshot {
 		s := Snapshot{
-			Node:  NodeNames{ID: self, Name: "node1", Zone: "z1"},
-			Store: Store{11, 12, 13, 14, 15, 16, 17, 18, 19, 20},
-			Log:   Log{21, 22, 23, 24},
-			Disk:  Disk{31, 32, 33}, Locks: Locks{34, 35 * time.Second}, InFlight: InFlight{41, 42, 43, 44, 48, 49}, Clients: Connections{45, 46, 47},
+			Node:    NodeNames{ID: self, Name: "node1", Zone: "z1"},
+			Store:   Store{11, 12, 13, 14, 15, 16, 17, 18, 19, 20},
+			Log:     Log{21, 22, 23, 24},
+			DiskUse: kv.DiskUse{LiveBytes: 36, HistoryBytes: 37, ReclaimableBytes: 38, DiskFull: true},
+			Disk:    Disk{31, 32, 33}, Locks: Locks{34, 35 * time.Second}, InFlight: InFlight{41, 42, 43, 44, 48, 49}, Clients: Connections{45, 46, 47},
 			Checks: []kv.Check{{Name: "meta", OK: true}, {Name: "leaders"}}, Insecure: true, Secrets: []string{"55512ca44b32", "314eddd75606"},
 			Certificates: []Certificate{{"peer-cert", time.Unix(111, 0), time.Unix(112, 0)}, {"tls-ca", time.Unix(113, 0), time.Unix(114, 0)}},
 			Cluster:      kv.ClusterInfo{Shards: 51, ShardsWithLeader: 52, MetaLeader: self},
@@ -84,6 +85,7 @@ func standing(shards ...kv.ShardID) func() Snapshot {
 				Problems:     map[kv.Severity]int{kv.SeverityCritical: 97, kv.SeverityWarning: 98, kv.SeverityInfo: 99},
 				OldestChange: 100 * time.Second, OldestOperation: 101 * time.Second, SplitBytes: 102},
 		}
+		s.Keyspaces = []Keyspace{{Name: "k8s", Revision: 121, Keys: 122, Bytes: 123, HistoryBytes: 124, QuotaBytes: 125, Leases: 126}}
 		for i, name := range classNames {
 			s.Peers = append(s.Peers, PeerClass{name, 61 + i, 62, 63, 64, 65})
 		}

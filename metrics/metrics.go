@@ -41,14 +41,15 @@ type Metrics struct {
 	log      *slog.Logger
 	source   atomic.Pointer[func() Snapshot]
 
-	shards    *shards
-	requests  *requests
-	router    *routerStats
-	txns      *txnStats
-	watches   *watchStats
-	mesh      *meshStats
-	placement *placementStats
-	logSync   prometheus.Histogram
+	shards     *shards
+	requests   *requests
+	operations *operations
+	router     *routerStats
+	txns       *txnStats
+	watches    *watchStats
+	mesh       *meshStats
+	placement  *placementStats
+	logSync    prometheus.Histogram
 }
 
 // New makes the metrics of a node, all zero.
@@ -70,7 +71,7 @@ func New(o Options) *Metrics {
 	m.logSync = r.histogram("quorate_log_sync_seconds",
 		"Time that one sync of the shared Raft log took.", syncBuckets()).WithLabelValues().(prometheus.Histogram)
 	m.shards = newShards(r)
-	m.requests = newRequests(r)
+	m.requests, m.operations = newRequests(r), newOperations(r)
 	m.router = newRouterStats(r)
 	m.txns = newTxnStats(r)
 	m.watches = newWatchStats(r)

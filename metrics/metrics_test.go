@@ -100,6 +100,16 @@ func TestOperations(t *testing.T) {
 	}
 }
 
+func TestWaitingIsNoLatency(t *testing.T) {
+	m := newTest()
+	m.Request(Request{Route: "/v1/kv/{key}", Method: "PUT", Status: 201, Duration: time.Minute, Waited: true})
+	m.Request(Request{Route: "/v1/kv/{key}", Method: "PUT", Status: 201, Duration: time.Second})
+	got := series(t, m)
+	if timed, applied := got["quorate_operation_seconds_count{op=put}"], got["quorate_operations_total{op=put,result=applied}"]; timed != 1 || applied != 2 {
+		t.Errorf("%g puts were timed and %g applied, want 1 and 2", timed, applied)
+	}
+}
+
 func TestLeadershipsCountOncePerTerm(t *testing.T) {
 	m := newTest()
 	for _, e := range []struct {

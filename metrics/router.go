@@ -28,7 +28,7 @@ type routed struct {
 
 func newRouterStats(r maker) *routerStats {
 	forwards := r.counter("quorate_router_forwards_total", "Requests forwarded to another node.", "op", "result")
-	forwardSeconds := r.histogram("quorate_router_forward_seconds", "Time until another node answered a forwarded request.", requestBuckets(), "op")
+	forwardSeconds := r.histogram("quorate_router_forward_seconds", "Time until another node responded to a forwarded request.", requestBuckets(), "op")
 	handled := r.counter("quorate_router_handled_total", "Requests forwarded by another node and served here.", "op", "result")
 	handledSeconds := r.histogram("quorate_router_handled_seconds", "Time to serve a request forwarded by another node.", requestBuckets(), "op")
 	shed := r.counter("quorate_router_shed_total", "Requests of other nodes refused because too many were being served.", "op")

@@ -71,7 +71,7 @@ func newShards(r maker) *shards {
 		stalls:        r.counter("quorate_shard_log_stalls_total", "Writes to the Raft log that passed their deadline and cost the replica its leadership.", "shard"),
 		failures:      r.counter("quorate_shard_failures_total", "Replicas that stopped because storage or state machine failed.", "shard"),
 		readRounds:    r.counter("quorate_shard_read_rounds_total", "Rounds of the read index, by whether a majority confirmed.", "shard", "result"),
-		reads:         r.counter("quorate_shard_reads_total", "Linearizable reads that rounds of the read index answered.", "shard"),
+		reads:         r.counter("quorate_shard_reads_total", "Linearizable reads that rounds of the read index confirmed.", "shard"),
 		snapshots:     r.counter("quorate_shard_snapshots_total", "Snapshots taken, sent to a follower or received from the leader.", "shard", "action", "result"),
 		snapshotBytes: r.counter("quorate_shard_snapshot_bytes_total", "Bytes of snapshots sent and received.", "shard", "direction"),
 		commands:      r.histogram("quorate_shard_batch_commands", "Commands that share one log entry.", prometheus.ExponentialBuckets(1, 2, 10), "shard"),

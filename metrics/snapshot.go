@@ -13,6 +13,7 @@ type Snapshot struct {
 	Store    Store
 	Log      Log
 	Disk     Disk
+	DiskUse  kv.DiskUse
 	Locks    Locks
 	Peers    []PeerClass
 	InFlight InFlight
@@ -29,6 +30,8 @@ type Snapshot struct {
 	Members []kv.NodeInfo
 	// Placement is the state of the control plane; nil unless this node leads the meta shard.
 	Placement *Placement
+	// Keyspaces are those that this node leads.
+	Keyspaces []Keyspace
 }
 
 // Placement is the pending work of the control plane.

@@ -14,6 +14,7 @@ type status struct {
 
 	node     []reading[Snapshot]
 	replica  []reading[Replica]
+	keyspace []reading[Keyspace]
 	class    []reading[PeerClass]
 	info     *prometheus.Desc
 	ready    *prometheus.Desc
@@ -48,6 +49,7 @@ func newStatus(m *Metrics) *status {
 		m:        m,
 		node:     slices.Concat(clusterReadings(), connectionReadings(), txnReadings(), storageReadings()),
 		replica:  replicaReadings(),
+		keyspace: keyspaceReadings(),
 		class:    classReadings(),
 		info:     prometheus.NewDesc("quorate_node_info", "Always 1; the labels identify the node.", []string{"node", "name", "zone"}, nil),
 		ready:    prometheus.NewDesc("quorate_ready", "Whether a check of readiness passes.", []string{"check"}, nil),
@@ -102,6 +104,16 @@ func storageReadings() []reading[Snapshot] {
 			func(s *Snapshot) float64 { return float64(s.Disk.FreeBytes) }),
 		gaugeOf("quorate_disk_size_bytes", "Size of the file system of the data directory.",
 			func(s *Snapshot) float64 { return float64(s.Disk.SizeBytes) }),
+		gaugeOf("quorate_disk_reserve_bytes", "Free bytes below which the node refuses writes that add data.",
+			func(s *Snapshot) float64 { return float64(kv.DiskReserve(s.Disk.SizeBytes)) }),
+		gaugeOf("quorate_disk_full", "1 while the node refuses writes that add data.",
+			func(s *Snapshot) float64 { return asNumber(s.DiskUse.DiskFull) }),
+		gaugeOf("quorate_disk_live_bytes", "Bytes of current keys and values, before compression.",
+			func(s *Snapshot) float64 { return float64(s.DiskUse.LiveBytes) }),
+		gaugeOf("quorate_disk_history_bytes", "Bytes of retained old versions and deleted keys, before compression.",
+			func(s *Snapshot) float64 { return float64(s.DiskUse.HistoryBytes) }),
+		gaugeOf("quorate_disk_reclaimable_bytes", "Estimated bytes of data that is gone and whose space is not free yet.",
+			func(s *Snapshot) float64 { return float64(s.DiskUse.ReclaimableBytes) }),
 
 		gaugeOf("quorate_store_disk_bytes", "Bytes of the store's files.",
 			func(s *Snapshot) float64 { return float64(s.Store.DiskBytes) }),
@@ -193,7 +205,7 @@ func replicaReadings() []reading[Replica] {
 			func(r *Replica) float64 { return float64(r.RequestIDs) }),
 		gauge("quorate_shard_frozen", "Whether the replica here is frozen for a merge and serves no requests.",
 			func(r *Replica) float64 { return asNumber(r.Frozen) }),
-		counterOf("quorate_shard_served_reads_total", "Keys and scans that the replica here answered, stale reads too.",
+		counterOf("quorate_shard_served_reads_total", "Keys and scans that the replica here served, stale reads too.",
 			func(r *Replica) float64 { return float64(r.Reads) }, "shard"),
 		counterOf("quorate_shard_served_writes_total", "Transactions that the leader here applied.",
 			func(r *Replica) float64 { return float64(r.Writes) }, "shard"),
@@ -221,9 +233,9 @@ func classReadings() []reading[PeerClass] {
 			func(c *PeerClass) float64 { return float64(c.Incoming) }),
 		gauge("quorate_peer_queue_bytes", "Bytes that wait to be written to other nodes.",
 			func(c *PeerClass) float64 { return float64(c.QueueBytes) }),
-		gauge("quorate_peer_calls", "Requests to other nodes without an answer yet.",
+		gauge("quorate_peer_calls", "Requests to other nodes that await a response.",
 			func(c *PeerClass) float64 { return float64(c.Calls) }),
-		gauge("quorate_peer_handling", "Requests of other nodes that this node has not answered yet.",
+		gauge("quorate_peer_handling", "Requests of other nodes that this node is still serving.",
 			func(c *PeerClass) float64 { return float64(c.InFlight) }),
 	}
 }
@@ -234,6 +246,9 @@ func (s *status) Describe(out chan<- *prometheus.Desc) {
 		out <- r.desc
 	}
 	for _, r := range s.replica {
+		out <- r.desc
+	}
+	for _, r := range s.keyspace {
 		out <- r.desc
 	}
 	for _, r := range s.class {
@@ -269,6 +284,9 @@ func (s *status) Collect(out chan<- prometheus.Metric) {
 		if id := snap.Replicas[i].Status.ID.Shard; s.m.shards.table.has(id) {
 			collect(out, s.replica, &snap.Replicas[i], decimal(id))
 		}
+	}
+	for i := range snap.Keyspaces {
+		collect(out, s.keyspace, &snap.Keyspaces[i], snap.Keyspaces[i].Name)
 	}
 	for i := range snap.Peers {
 		collect(out, s.class, &snap.Peers[i], snap.Peers[i].Class)

@@ -29,7 +29,7 @@ func newTxnStats(r maker) *txnStats {
 		ended: newTable(namesMax,
 			func(k txnKey) prometheus.Counter { return ended.WithLabelValues(k.outcome, strconv.Itoa(k.shards)) },
 			func() prometheus.Counter { return ended.WithLabelValues(labelOther, labelOther) }, nil),
-		seconds:    r.histogram("quorate_transaction_seconds", "Time until a transaction over several shards was answered.", requestBuckets()).WithLabelValues(),
+		seconds:    r.histogram("quorate_transaction_seconds", "Time until a transaction over several shards returned.", requestBuckets()).WithLabelValues(),
 		conflicts:  r.counter("quorate_transaction_conflicts_total", "Times that a transaction over several shards began again, mostly because another one had locked a key.").WithLabelValues(),
 		recoveries: r.counter("quorate_transaction_recoveries_total", "Transactions over several shards that this node ended in place of their coordinator.").WithLabelValues(),
 	}

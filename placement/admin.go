@@ -28,6 +28,7 @@ const (
 	methodNoteBackup = "note-backup"
 	methodRemains    = "remains"
 	methodRecover    = "recover"
+	methodFinalize   = "finalize"
 
 	methodCreateToken = "create-token"
 	methodRevokeToken = "revoke-token"
@@ -78,12 +79,20 @@ func (c *Control) adminOnce(ctx context.Context, req *metapb.ControlRequest) (*m
 // fresh returns the state after waiting briefly until this node has applied everything
 // acknowledged before. Without a leader, it returns the state known here.
 func (c *Control) fresh(ctx context.Context) *meta.State {
-	ctx, cancel := context.WithTimeout(ctx, freshWait)
-	defer cancel()
-	if err := c.agent.meta.ReadIndex(ctx); err != nil {
-		c.agent.log.Debug("answering from what is known here", "err", err)
-	}
+	c.agent.catchUp(ctx)
 	return c.agent.machine.State()
+}
+
+// catchUp waits briefly until this node has applied everything that was acknowledged before, and
+// reports whether it has.
+func (a *agent) catchUp(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, freshWait+3*farthest(a.peers))
+	defer cancel()
+	err := a.meta.ReadIndex(ctx)
+	if err != nil {
+		a.log.Debug("answering from what is known here", "err", err)
+	}
+	return err == nil
 }
 
 func (c *Control) operation(ctx context.Context, req *metapb.ControlRequest) (kv.Operation, error) {
@@ -175,7 +184,7 @@ func (c *Control) Problems(ctx context.Context) ([]kv.Problem, error) {
 		out = append(out, kv.Problem{Code: p.Code, Severity: kv.Severity(p.Severity), Summary: p.Summary, Help: p.Help, Command: p.Command,
 			Node: kv.NodeID(p.Node), Shard: kv.ShardID(p.Shard), SinceMs: p.SinceMs})
 	}
-	return out, nil
+	return c.withUpgradeProblem(ctx, out), nil
 }
 
 // noMetaLeader is the problem that hides all others.
@@ -257,6 +266,9 @@ func (c *Control) Config(ctx context.Context) (kv.ClusterConfig, error) {
 // SetConfig replaces the settings, if their revision is still the one in config.
 func (c *Control) SetConfig(ctx context.Context, config kv.ClusterConfig) (kv.ClusterConfig, error) {
 	if err := meta.CheckConfig(config); err != nil {
+		return kv.ClusterConfig{}, err
+	}
+	if err := c.allowConfig(ctx, config); err != nil {
 		return kv.ClusterConfig{}, err
 	}
 	answer, err := c.admin(ctx, &metapb.ControlRequest{Method: methodSetConfig, Config: meta.ConfigToProto(config)})

@@ -27,6 +27,12 @@ func (c *Control) serve(ctx context.Context, req *metapb.ControlRequest) (*metap
 		return &metapb.ControlAnswer{}, c.loop.transfer(ctx, step)
 	case methodRebalance:
 		return c.rebalance(ctx, in, req.On)
+	case methodFinalize:
+		command, err := plan.Finalize(&in)
+		if command != nil {
+			_, err = propose(ctx, c.agent.meta, command)
+		}
+		return &metapb.ControlAnswer{}, err
 	case methodRemains:
 		left, err := plan.Remains(&in, kv.ShardID(req.Shard))
 		return &metapb.ControlAnswer{Remains: left}, err
@@ -78,6 +84,10 @@ func controlCommand(in *plan.Input, req *metapb.ControlRequest) (*metapb.Command
 			return nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "no settings are given")
 		}
 		return &metapb.Command{Body: &metapb.Command_SetConfig{SetConfig: req.Config}}, nil
+	case methodSetRule, methodDeleteRule:
+		return ruleCommand(in, req)
+	case methodSetKeyspace, methodDropKeyspace:
+		return keyspaceCommand(in.State, req)
 	case methodNoteBackup:
 		return &metapb.Command{Body: &metapb.Command_NoteBackup{NoteBackup: &metapb.NoteBackup{}}}, nil
 	default:

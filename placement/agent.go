@@ -67,6 +67,10 @@ func (a *agent) follow(ctx context.Context) {
 			learned = state
 		}
 		pending := a.createAssigned(ctx, state, once)
+		if err := a.learnLevel(state); err != nil {
+			once.say("cannot store the cluster's level", err.Error())
+			pending = true
+		}
 		var retry <-chan time.Time
 		if pending {
 			retry = ticker.C
@@ -121,7 +125,7 @@ func (a *agent) speak(ctx context.Context) error {
 			return err
 		}
 		wait := plan.ReportEvery
-		if a.catchingUp() {
+		if a.catchingUp() || a.freezing() {
 			wait /= 4
 		}
 		timer.Reset(wait)
@@ -142,6 +146,9 @@ func (a *agent) speak(ctx context.Context) error {
 const nudgeRest = 20 * time.Millisecond
 
 func (a *agent) speakOnce(ctx context.Context) error {
+	if recorded := a.machine.State().Node(a.self); recorded != nil && recorded.PeerAddress != a.opts.Self.PeerAddress {
+		a.registered = false // a copy of this node has registered, before it was refused
+	}
 	if !a.registered {
 		regCtx, cancel := context.WithTimeout(ctx, joinTimeout)
 		_, err := a.register(regCtx, a.identity.ClusterID())
@@ -206,8 +213,25 @@ func (a *agent) ownReport() *metapb.NodeReport { return a.reportOf(a.replicas.St
 
 func (a *agent) reportOf(states []ReplicaState) *metapb.NodeReport {
 	out := &metapb.NodeReport{Node: uint64(a.self), ClockMs: a.now().UnixMilli(), EntryFormat: kv.EntryFormat}
+	if a.opts.Ailments != nil {
+		broken, slow := a.opts.Ailments()
+		out.SlowDiskMs = slow.Milliseconds()
+		for _, node := range broken {
+			out.BrokenLinks = append(out.BrokenLinks, uint64(node))
+		}
+	}
 	if a.opts.Disk != nil {
 		out.DiskBytes, out.DiskFreeBytes = a.opts.Disk()
+	}
+	if a.opts.DiskUse != nil {
+		out.Disk = diskReportOf(a.opts.DiskUse())
+	}
+	if a.opts.Condition != nil {
+		condition := a.opts.Condition()
+		out.RestartingMs = condition.Restarting.Milliseconds()
+		for _, p := range condition.Problems {
+			out.Problems = append(out.Problems, replicaProblem(&p))
+		}
 	}
 	for _, s := range states {
 		st := s.Status
@@ -239,7 +263,7 @@ func descriptorReport(s ReplicaState) *metapb.DescriptorReport {
 	}
 	d := &kvpb.ShardDescriptor{
 		Shard: s.Descriptor.Shard, Generation: s.Descriptor.Generation, Start: s.Descriptor.Start, End: s.Descriptor.End,
-		Replicas: kv.DescribeMembers(s.Status.Members),
+		Replicas: kv.DescribeMembers(s.Status.Members), Keyspace: s.Descriptor.Keyspace,
 	}
 	return &metapb.DescriptorReport{Shard: d, ConfigIndex: s.ConfigIndex}
 }

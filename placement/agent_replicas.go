@@ -157,7 +157,7 @@ func replaced(state *meta.State, r *metapb.Retired, local []ReplicaState) bool {
 			}
 		}
 		if heir := state.Shard(kv.ShardID(r.Into)); heir != nil {
-			return !meta.Alone(heir.Current, state.Config().ReplicationFactor)
+			return !meta.Alone(heir.Current, state.CopiesOf(heir.Current))
 		}
 	}
 	return false

@@ -58,7 +58,7 @@ func New(o Options) (*Control, error) {
 		running: map[plan.Key]plan.Step{}, retry: map[plan.Key]attempt{}, moving: map[kv.ShardID]handover{},
 	}
 	c := &Control{
-		agent: a, loop: l, tracker: tracker, workers: workers, views: views{agent: a, turn: make(chan struct{}, 1)},
+		agent: a, loop: l, tracker: tracker, workers: workers, views: views{agent: a, turn: make(chan struct{}, 1), started: time.Now()},
 		joined: make(chan struct{}), failed: make(chan error, 1),
 	}
 	a.control = c.serve
@@ -107,6 +107,7 @@ func (c *Control) run(ctx context.Context) {
 	c.wg.Go(func() { c.loop.run(ctx) })
 	c.wg.Go(func() { c.agent.follow(ctx) })
 	c.wg.Go(func() { c.agent.tidy(ctx) })
+	c.wg.Go(func() { c.agent.leaveFirstLevel(ctx) })
 	c.fail(ctx, c.agent.speak(ctx))
 }
 

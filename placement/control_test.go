@@ -213,7 +213,7 @@ func TestViews(t *testing.T) {
 					t.Errorf("node %s sees %+v", id, s)
 				}
 			}
-			want := kv.ClusterInfo{ID: w.nodes[1].cluster(), Nodes: 3, NodesAlive: 3, Shards: 8, ShardsWithLeader: 8, ReplicationFactor: 3, MetaLeader: leader}
+			want := kv.ClusterInfo{ID: w.nodes[1].cluster(), Nodes: 3, NodesAlive: 3, Shards: 8, ShardsWithLeader: 8, ReplicationFactor: 3, MetaLeader: leader, Level: kv.LevelNewest}
 			if got := c.Cluster(ctx); got != want {
 				t.Errorf("node %s sees %+v, want %+v", id, got, want)
 			}

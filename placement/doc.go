@@ -63,4 +63,7 @@
 //
 // P13. The meta shard stores only the hash of a token's secret. A token never changes, and a revoked
 // one is removed from the state. The first token is created at most once.
+//
+// P14. No replica is added outside the zones of its shard's rule. A move for a rule lowers the pair
+// (replicas outside those zones, lack of a voter in a leader zone), and neither P8 nor P9 raises it.
 package placement

@@ -17,7 +17,7 @@ import (
 const (
 	enterPauseFirst = 200 * time.Millisecond
 	enterPauseLast  = time.Second
-	probeTimeout    = time.Second
+	probeTimeout    = 2500 * time.Millisecond // four round trips, with the handshakes
 	joinTimeout     = 5 * time.Second
 	foundTimeout    = 10 * time.Second
 )

@@ -8,7 +8,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
@@ -19,9 +18,6 @@ const (
 	// same for a split by load, because one key may have all of the load.
 	splitRest = 30 * time.Second
 	hotRest   = 10 * time.Minute
-	// frozenPoll is how often replicas are asked whether they have frozen. It is short because
-	// the shard answers no requests meanwhile.
-	frozenPoll = 20 * time.Millisecond
 )
 
 // execute carries a step out. Every kind is safe to repeat.
@@ -59,6 +55,8 @@ func (l *loop) execute(ctx context.Context, step plan.Step) error {
 		return l.unfreeze(ctx, step)
 	case plan.StepRecover:
 		return l.recover(ctx, step)
+	case plan.StepKeyspace:
+		return l.keyspace(ctx, step)
 	case plan.StepEvents:
 		err := l.command(ctx, step.Command)
 		l.events.sent(step.Command.GetAppendEvents().GetEvents(), err)
@@ -154,70 +152,6 @@ func (l *loop) restUntil(key plan.Key, t time.Time) {
 // shorten limits a text that is stored in the meta shard's state.
 func shorten(text string) string { return text[:min(len(text), meta.EventDetailMax)] }
 
-func (l *loop) freeze(ctx context.Context, step plan.Step) error {
-	m := step.Merge
-	answer, err := l.ask(ctx, step.From, &metapb.ShardRequest{
-		Action: metapb.ShardAction_SHARD_FREEZE, Shard: m.Right, Other: m.Left, Generation: m.RightGeneration,
-	})
-	if err != nil {
-		return err
-	}
-	return l.command(ctx, plan.AdvanceMerge(m, metapb.MergeStage_MERGE_FROZEN, answer.Index, ""))
-}
-
-// absorb waits until every replica of the right shard has frozen, and then has the left one take it
-// over. The left shard's next report shows that it did.
-func (l *loop) absorb(ctx context.Context, step plan.Step) error {
-	m := step.Merge
-	for _, r := range step.Right.GetReplicas() {
-		if err := l.awaitFrozen(ctx, kv.NodeID(r.Node), m); err != nil {
-			return err
-		}
-	}
-	_, err := l.ask(ctx, step.From, &metapb.ShardRequest{
-		Action: metapb.ShardAction_SHARD_ABSORB, Shard: m.Left, Generation: m.LeftGeneration, Right: step.Right, FrozenIndex: m.FrozenIndex,
-	})
-	return err
-}
-
-func (l *loop) awaitFrozen(ctx context.Context, node kv.NodeID, m *metapb.Merge) error {
-	if planted.On(planted.AbsorbUnfrozen) {
-		return nil
-	}
-	for {
-		answer, err := l.ask(ctx, node, &metapb.ShardRequest{Action: metapb.ShardAction_SHARD_FROZEN, Shard: m.Right})
-		if err != nil {
-			return err
-		}
-		if answer.Index == m.FrozenIndex {
-			return nil
-		}
-		if err := pause(ctx, frozenPoll); err != nil {
-			return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "node %s has not frozen shard %d yet", node, m.Right)
-		}
-	}
-}
-
-func (l *loop) refuse(ctx context.Context, step plan.Step) error {
-	m := step.Merge
-	if _, err := l.ask(ctx, step.From, &metapb.ShardRequest{
-		Action: metapb.ShardAction_SHARD_REFUSE_ABSORB, Shard: m.Left, Generation: m.LeftGeneration,
-	}); err != nil {
-		return err
-	}
-	return l.command(ctx, plan.AdvanceMerge(m, metapb.MergeStage_MERGE_UNFREEZING, 0, ""))
-}
-
-func (l *loop) unfreeze(ctx context.Context, step plan.Step) error {
-	m := step.Merge
-	if _, err := l.ask(ctx, step.From, &metapb.ShardRequest{
-		Action: metapb.ShardAction_SHARD_UNFREEZE, Shard: m.Right, FrozenIndex: m.FrozenIndex,
-	}); err != nil {
-		return err
-	}
-	return l.command(ctx, plan.AdvanceMerge(m, metapb.MergeStage_MERGE_ENDED, 0, m.Why))
-}
-
 // recover asks a node to make the successor of a shard that has lost its majority, and abandons the
 // recovery if the node refuses. The successor's report ends it.
 func (l *loop) recover(ctx context.Context, step plan.Step) error {
@@ -264,6 +198,8 @@ func doShard(ctx context.Context, actions Actions, replicas Replicas, in *metapb
 		err = actions.RefuseAbsorb(ctx, shard, in.Generation)
 	case metapb.ShardAction_SHARD_UNFREEZE:
 		err = actions.Unfreeze(ctx, shard, in.FrozenIndex)
+	case metapb.ShardAction_SHARD_KEYSPACE:
+		err = doKeyspace(ctx, actions, in)
 	case metapb.ShardAction_SHARD_RECOVER:
 		err = actions.Recover(ctx, RecoverOrder{Lost: in.Right, Successor: kv.ShardID(in.Other), Empty: in.Empty})
 	default:

@@ -325,9 +325,25 @@ func TestTwoClustersAreNotMixed(t *testing.T) {
 		a.stop()
 		delete(a.disk.records, kv.ServerID{Node: 1, Shard: kv.MetaShard, Incarnation: 1})
 		a = w.start(1, addresses(2), 0, nil)
-		eventually(t, 10*time.Second, "failed", func() bool { return a.failure() != nil })
-		if got := a.failure().Error(); !strings.Contains(got, "belongs to") {
-			t.Errorf("failure: %s", got)
+		never(t, 30*time.Second, "failed or joined", func() bool { return a.failure() != nil || a.cluster() == b.cluster() })
+		if !a.said("n2:7101 is not a node of this cluster") {
+			t.Errorf("no reason given: %q", a.logs.all())
+		}
+	})
+}
+
+// A join address may have gone to a node of another cluster. Members must pass over it.
+func TestMembersIgnoreStrangers(t *testing.T) {
+	bubble(t, func(t *testing.T, w *world) {
+		founder, stranger := w.start(1, nil, 0, nil), w.start(2, nil, 0, nil)
+		member := w.start(3, addresses(1), 0, nil)
+		eventually(t, 10*time.Second, "joined", func() bool { return member.cluster() != "" && stranger.cluster() != "" })
+		founder.stop()
+		member.stop()
+		member = w.start(3, addresses(2, 1), 0, nil)
+		never(t, 30*time.Second, "failed", func() bool { return member.failure() != nil })
+		if !member.said("n2:7101 is not a node of this cluster") {
+			t.Errorf("the stranger was not asked: %q", member.logs.all())
 		}
 	})
 }

@@ -40,6 +40,9 @@ type heard struct {
 	told       plan.Liveness
 	direct     time.Time        // the last report that no other node passed on
 	ahead      [2]time.Duration // how far its clock was ahead in the last two reports
+	slowAt     time.Time        // the last report of a slow disk
+	blamedFrom time.Time        // since when broken links are blamed on it; zero = they are not
+	blamedAt   time.Time        // the last moment at which that had lasted for plan.BlameAfter
 }
 
 func newTracker(hooks Hooks) *tracker {
@@ -79,6 +82,9 @@ func (t *tracker) take(report *metapb.NodeReport, now time.Time) {
 	}
 	if report.ClockMs != 0 {
 		h.ahead = [2]time.Duration{time.UnixMilli(report.ClockMs).Sub(now.Round(0)), h.ahead[0]}
+	}
+	if report.SlowDiskMs > 0 {
+		h.slowAt = now
 	}
 	h.streak++
 	if h.streak == 1 {
@@ -158,7 +164,8 @@ func (h *heard) health(liveness plan.Liveness, now time.Time) plan.Health {
 	if now.Sub(later(h.direct, h.firstKnown)) >= plan.DeadAfter {
 		out.Via = kv.NodeID(h.report.GetVia())
 	}
-	out.Steady = liveness == plan.Alive && now.Sub(h.aliveSince) >= rest && out.Via == 0
+	out.Steady = liveness == plan.Alive && now.Sub(h.aliveSince) >= rest && out.Via == 0 && h.report.GetSlowDiskMs() == 0
+	out.SlowDisk = now.Sub(h.slowAt) < plan.UnfitRest
 	// One report may have waited on its way, which makes a clock look slow.
 	out.ClockAhead = h.ahead[0]
 	if h.ahead[1].Abs() < out.ClockAhead.Abs() {
@@ -190,6 +197,8 @@ func (t *tracker) view(state *meta.State, now time.Time) (map[kv.NodeID]plan.Hea
 	if !t.leading {
 		return nil, nil, false
 	}
+	// No report says that the leader of an absorbed shard has stopped leading.
+	maps.DeleteFunc(t.leads, func(shard kv.ShardID, _ plan.Lead) bool { return state.Retired(shard) != nil })
 	health := make(map[kv.NodeID]plan.Health, len(state.Nodes()))
 	for _, n := range state.Members() {
 		node := kv.NodeID(n.Id)
@@ -207,7 +216,26 @@ func (t *tracker) view(state *meta.State, now time.Time) (map[kv.NodeID]plan.Hea
 		}
 		health[node] = h.health(liveness, now)
 	}
+	t.blameLocked(health, now)
 	return health, maps.Clone(t.leads), true
+}
+
+// blameLocked sets which nodes are badly linked.
+func (t *tracker) blameLocked(health map[kv.NodeID]plan.Health, now time.Time) {
+	blamed := plan.BlamedLinks(health)
+	for node, out := range health {
+		h := t.nodes[node]
+		switch {
+		case len(blamed[node]) == 0:
+			h.blamedFrom = time.Time{}
+		case h.blamedFrom.IsZero():
+			h.blamedFrom = now
+		case now.Sub(h.blamedFrom) >= plan.BlameAfter:
+			h.blamedAt = now
+		}
+		out.BadlyLinked = now.Sub(h.blamedAt) < plan.UnfitRest
+		health[node] = out
+	}
 }
 
 // unserved returns how long this node has led the meta shard, and since when each shard has had no

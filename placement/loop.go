@@ -147,7 +147,7 @@ func (l *loop) input() (plan.Input, bool) {
 	}
 	in := plan.Input{
 		State: state, Now: now, Self: l.self, Members: status.Members, Commit: status.CommitIndex,
-		Health: health, Leads: leads,
+		Health: health, Leads: leads, Farthest: farthest(l.peers),
 		Moving: map[kv.ShardID]kv.NodeID{}, Busy: map[plan.Key]bool{}, Waiting: map[plan.Key]string{},
 	}
 	in.Leading, in.Unserved = l.tracker.unserved(state, now)
@@ -205,7 +205,7 @@ func (l *loop) start(ctx context.Context, step plan.Step) {
 	}
 	l.running[key] = step
 	l.wg.Go(func() {
-		stepCtx, cancel := context.WithTimeout(ctx, step.Timeout())
+		stepCtx, cancel := context.WithTimeout(ctx, step.Timeout()+plan.StageTrips*farthest(l.peers))
 		defer cancel()
 		began := l.now()
 		err := l.execute(stepCtx, step)
@@ -241,6 +241,9 @@ func (l *loop) ended(step plan.Step, err error, cutOff bool) {
 	default:
 		last := l.retry[key]
 		next := attempt{delay: min(max(retryFirst, 2*last.delay), retryLast), reason: err.Error()}
+		if step.Merge != nil {
+			next.delay = mergeRetry
+		}
 		next.notBefore = now.Add(next.delay)
 		l.retry[key] = next
 		if last.reason != next.reason {

@@ -64,7 +64,7 @@ func newModel(t metatest.T, config kv.ClusterConfig, shards int, zones ...string
 		n := metatest.Node(uint64(i + 1))
 		n.Zone = zone
 		if i == 0 {
-			m.d.Must(t, &metapb.Command{Body: &metapb.Command_FoundCluster{FoundCluster: &metapb.FoundCluster{ClusterId: "c", Founder: n,
+			m.d.Must(t, &metapb.Command{Body: &metapb.Command_FoundCluster{FoundCluster: &metapb.FoundCluster{ClusterId: "c", EntryFormat: kv.EntryFormat, Founder: n,
 				Settings: &metapb.Settings{ReplicationFactor: uint32(config.ReplicationFactor), ExpectedNodes: uint32(len(zones)),
 					SplitPoints: plan.EvenSplitPoints(shards), Config: meta.ConfigToProto(config)}}}})
 			m.leader = 1

@@ -168,6 +168,14 @@ type Self struct {
 	Manual      kv.Manual
 }
 
+// Condition is what is wrong with a node as a whole.
+type Condition struct {
+	// Problems have summaries that continue "node NAME: ".
+	Problems []kv.Problem
+	// Restarting is for how long the node has failed soon after each start, zero if it has not.
+	Restarting time.Duration
+}
+
 // Hooks let the node count what the control plane does. Any may be nil, and none may block.
 type Hooks struct {
 	// OnStep is called after each step, with its outcome.
@@ -200,9 +208,18 @@ type Options struct {
 	// LearnAddresses receives the peer addresses of the other nodes. It must not block for
 	// long.
 	LearnAddresses func(map[kv.NodeID]string)
+	// LearnLevel stores the cluster's level; optional. It is called again after an error.
+	LearnLevel func(kv.Level) error
+	// Condition returns what the node reports of itself as a whole; optional. It must be cheap.
+	Condition func() Condition
+	// Ailments returns the nodes that this one reaches only through others, and how long a write takes
+	// if its disk is slow; optional.
+	Ailments func() (brokenLinks []kv.NodeID, slowDisk time.Duration)
 	// Disk returns the bytes that the data directory uses and that are free; optional.
-	Disk   func() (used, free int64)
-	Now    func() time.Time // optional, time.Now
-	Logger *slog.Logger
-	Hooks  Hooks // optional
+	Disk func() (used, free int64)
+	// DiskUse returns what the disk holds; optional.
+	DiskUse func() kv.DiskUse
+	Now     func() time.Time // optional, time.Now
+	Logger  *slog.Logger
+	Hooks   Hooks // optional
 }

@@ -21,7 +21,7 @@ const (
 	// introductionsMax and introductionFresh limit what is remembered of nodes that probed this
 	// one.
 	introductionsMax  = 256
-	introductionFresh = 3 * time.Second
+	introductionFresh = probeTimeout + 2*enterPauseLast
 )
 
 // introductions remembers the nodes that probed this one recently. Founding also counts nodes

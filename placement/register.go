@@ -41,6 +41,9 @@ func (a *agent) register(ctx context.Context, cluster string) (*metapb.JoinAnswe
 	if err != nil {
 		return nil, err
 	}
+	if answer, ok := a.registerAgain(ctx, data); ok {
+		return answer, nil
+	}
 	tried := map[string]bool{a.opts.Self.PeerAddress: true}
 	var reasons []string
 	queue := a.joinAddresses()
@@ -61,6 +64,8 @@ func (a *agent) register(ctx context.Context, cluster string) (*metapb.JoinAnswe
 		case err == nil:
 			reasons = append(reasons, address+" knows no leader of the meta shard")
 			queue = append([]string{answer.LeaderAddress}, queue...)
+		case kv.CodeOf(err) == kv.CodeConflict && a.isStranger(ctx, address):
+			reasons = append(reasons, address+" is not a node of this cluster")
 		case kv.CodeOf(err) == kv.CodeConflict:
 			return nil, fatalf("%s refuses this node: %w", address, err)
 		default:
@@ -71,6 +76,48 @@ func (a *agent) register(ctx context.Context, cluster string) (*metapb.JoinAnswe
 		return nil, errors.New("the meta shard has no leader yet")
 	}
 	return nil, fmt.Errorf("cannot register with cluster %s: %s", cluster, strings.Join(reasons, "; "))
+}
+
+// registerAgain asks the leader that a member knows. Unlike a call by address, that works around a broken
+// link. After a failure or a refusal, the caller tries the addresses.
+func (a *agent) registerAgain(ctx context.Context, req []byte) (*metapb.JoinAnswer, bool) {
+	leader := a.meta.Leader()
+	if leader == 0 || leader == a.self || a.identity.ClusterID() == "" {
+		return nil, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, plan.ReportEvery)
+	defer cancel()
+	resp, err := a.peers.Call(ctx, leader, MethodJoin, slices.Clone(req))
+	answer := &metapb.JoinAnswer{}
+	if err != nil || proto.Unmarshal(resp, answer) != nil || !answer.Registered {
+		return nil, false
+	}
+	a.hint = leader
+	a.learnJoined(answer)
+	return answer, true
+}
+
+// isStranger reports whether this node is a member of a cluster that the node at an address is not
+// known to have been part of. Addresses are given to other machines, so its refusal means nothing. A
+// former fellow that has another cluster has been recovered without this node, which is final.
+func (a *agent) isStranger(ctx context.Context, address string) bool {
+	own := a.identity.ClusterID()
+	if own == "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	req, err := proto.Marshal(a.introduce())
+	if err != nil {
+		return true
+	}
+	node, resp, err := a.peers.Dial(ctx, address, MethodProbe, req)
+	var intro metapb.Introduction
+	if err != nil || proto.Unmarshal(resp, &intro) != nil {
+		return true
+	}
+	status, _ := a.meta.Status()
+	return intro.ClusterId != own && !slices.ContainsFunc(status.Members, func(m kv.Member) bool { return m.ID.Node == node })
 }
 
 // joinAddresses returns the addresses to register at, the likeliest first.
@@ -98,6 +145,12 @@ func (a *agent) joinAt(ctx context.Context, address string, req []byte) (*metapb
 	if err := proto.Unmarshal(resp, &answer); err != nil {
 		return nil, fmt.Errorf("decode the answer of %s: %w", address, err)
 	}
+	a.learnJoined(&answer)
+	return &answer, nil
+}
+
+// learnJoined stores the addresses in an answer.
+func (a *agent) learnJoined(answer *metapb.JoinAnswer) {
 	addresses := map[kv.NodeID]string{}
 	for _, n := range answer.Addresses {
 		addresses[kv.NodeID(n.Node)] = n.PeerAddress
@@ -106,7 +159,6 @@ func (a *agent) joinAt(ctx context.Context, address string, req []byte) (*metapb
 		addresses[kv.NodeID(answer.Leader)] = answer.LeaderAddress
 	}
 	a.opts.LearnAddresses(addresses)
-	return &answer, nil
 }
 
 // onJoin answers a node that wants to be registered.

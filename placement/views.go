@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
@@ -15,6 +16,7 @@ import (
 const (
 	summaryFresh   = time.Second            // minimum interval between requests for a summary
 	summaryTimeout = 500 * time.Millisecond // how long one is waited for
+	replayWithin   = 10 * time.Second       // how long after a start answers wait for the meta shard
 )
 
 // views answers questions about the cluster from the state on this node and the meta leader's
@@ -27,6 +29,9 @@ type views struct {
 	turn    chan struct{}
 	summary *metapb.Summary
 	fetched time.Time
+
+	started  time.Time
+	replayed atomic.Bool // the state has caught up with the meta shard since then
 }
 
 // picture is one consistent set of facts to answer from.
@@ -42,6 +47,10 @@ type picture struct {
 }
 
 func (v *views) picture(ctx context.Context) *picture {
+	// The state lives in memory: after a start it is old or empty until the log has been replayed.
+	if !v.replayed.Load() && time.Since(v.started) < replayWithin && v.agent.catchUp(ctx) {
+		v.replayed.Store(true)
+	}
 	p := &picture{
 		state:    v.agent.machine.State(),
 		health:   map[kv.NodeID]*metapb.NodeHealth{},
@@ -113,7 +122,7 @@ func (v *views) fetch(ctx context.Context) *metapb.Summary {
 
 func (v *views) ask(ctx context.Context) *metapb.Summary {
 	a := v.agent
-	ctx, cancel := context.WithTimeout(ctx, summaryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, summaryTimeout+2*farthest(a.peers))
 	defer cancel()
 	answer, err := a.askLeader(ctx, &metapb.AdminRequest{Body: &metapb.AdminRequest_Summary{Summary: &metapb.SummaryRequest{}}})
 	if err != nil {
@@ -142,11 +151,13 @@ func (c *Control) Nodes(ctx context.Context) []kv.NodeInfo {
 			ID: id, Name: n.Name, Zone: n.Zone, HTTPAddress: n.HttpAddress, PeerAddress: n.PeerAddress, Release: n.Release,
 			Alive:      h.GetAlive() || id == c.agent.self,
 			LastSeenMs: h.GetLastSeenMs(),
+			Level:      plan.KnownLevel(cmp.Or(p.reports[id], h.GetReport())),
 			Draining:   n.State == metapb.NodeState_NODE_DRAINING,
 			MetaRole:   kv.Role(p.replicas[kv.MetaShard][id].GetRole()),
 			Replicas:   placed[n.Id],
 			Leaders:    p.led[id],
 			DiskBytes:  h.GetReport().GetDiskBytes(),
+			Disk:       diskUseOf(h.GetReport().GetDisk()),
 			DiskFree:   h.GetReport().GetDiskFreeBytes(),
 			State:      nodeState(n.State),
 			Manual:     kv.Manual{ConsoleAddress: n.ConsoleAddress, StartCommand: n.StartCommand, StopCommand: n.StopCommand},
@@ -234,6 +245,10 @@ func (c *Control) Cluster(ctx context.Context) kv.ClusterInfo {
 		ID:                cmp.Or(p.state.ClusterID(), c.agent.identity.ClusterID()),
 		Shards:            len(p.state.Shards()),
 		ReplicationFactor: p.state.Config().ReplicationFactor,
+		BackupMs:          p.state.BackupMs(),
+	}
+	if p.state.ClusterID() != "" {
+		out.Level = p.state.Level()
 	}
 	if p.known {
 		out.MetaLeader = cmp.Or(p.leaderOf[kv.MetaShard], c.agent.meta.Leader())

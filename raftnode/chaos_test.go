@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/sample"
-	"github.com/quorate-db/quorate/internal/simnet"
+	"github.com/quorate-db/quorate/internal/testing/sample"
+	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
 )
 

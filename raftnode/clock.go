@@ -15,6 +15,8 @@ const (
 	// clockValid how long an answer counts.
 	clockInterval = time.Second
 	clockValid    = 10 * time.Second
+	// A shard's time that is ahead of the clocks loses one part in paceLoss, so that they meet again.
+	paceLoss = 100
 )
 
 // clocks holds what the other nodes' clocks showed (R8).
@@ -61,6 +63,29 @@ func boundedMs(own, limit int64, readings []int64) int64 {
 	return min(max(own, median-limit), median+limit)
 }
 
+// pace lets a shard's time run on while it is ahead of the clocks (R8). If it waited for them, no
+// key would expire meanwhile. Each replica counts from when it saw the time in its state, so it is
+// never ahead of the leader that wrote it.
+type pace struct {
+	mu sync.Mutex
+	ms int64
+	at time.Time // monotonic
+}
+
+// follow returns the time that has run on from the latest applied one.
+func (p *pace) follow(appliedMs int64, now time.Time) int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ms > 0 {
+		passed := max(now.Sub(p.at), 0)
+		if ms := p.ms + (passed - passed/paceLoss).Milliseconds(); ms >= appliedMs {
+			return ms
+		}
+	}
+	p.ms, p.at = appliedMs, now
+	return appliedMs
+}
+
 // NowMs is the wall clock as this replica's shard may see it, in milliseconds
 // since the Unix epoch (R8). Until the clocks of a majority are known, as right after a
 // start, the shard's time does not advance.
@@ -71,6 +96,24 @@ func (r *Replica) NowMs() int64 {
 
 // now is NowMs, and reports whether the clocks of a majority are known.
 func (r *Replica) now() (ms int64, known bool) {
+	if ms, known = r.clockMs(); known {
+		ms = max(ms, r.pace.follow(r.machine.Applied().NowMs, time.Now()))
+	}
+	return ms, known
+}
+
+// Ahead returns how far the shard's time or its versions are ahead of its voters' clocks. It returns
+// zero while those are not known.
+func (r *Replica) Ahead() time.Duration {
+	clock, known := r.clockMs()
+	if !known {
+		return 0
+	}
+	return time.Duration(max(r.NowMs(), r.machine.Applied().LastVersion.Millis(), clock)-clock) * time.Millisecond
+}
+
+// clockMs returns this node's clock, bounded by those of the shard's voters.
+func (r *Replica) clockMs() (ms int64, known bool) {
 	own := r.host.opts.Now().UnixMilli()
 	members := r.members()
 	var buf [8]int64
@@ -83,10 +126,27 @@ func (r *Replica) now() (ms int64, known bool) {
 	return boundedMs(own, r.host.opts.Timing.ClockLimit.Milliseconds(), readings), known
 }
 
+// ClocksShow reports whether the clocks of most other nodes show about the time t now.
+func (h *Host) ClocksShow(t time.Time) bool {
+	h.clocks.mu.Lock()
+	defer h.clocks.mu.Unlock()
+	all, near := 0, 0
+	for _, s := range h.clocks.samples {
+		if age := time.Since(s.at); age < clockValid {
+			all++
+			if t.Sub(time.UnixMilli(s.ms).Add(age)).Abs() <= h.opts.Timing.ClockLimit {
+				near++
+			}
+		}
+	}
+	return near > all/2
+}
+
 // askClocks asks the nodes that have other replicas of the same shards.
 func (h *Host) askClocks(replicas ...*Replica) {
 	nodes := map[kv.NodeID]bool{}
 	for _, r := range replicas {
+		r.pace.follow(r.machine.Applied().NowMs, time.Now()) // a follower has to know it when it begins to lead
 		for _, m := range r.members() {
 			nodes[m.ID.Node] = m.ID.Node != h.opts.Node
 		}

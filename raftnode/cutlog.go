@@ -45,25 +45,32 @@ func (r *Replica) checkLog() error {
 	if err := r.checkVote(known.voted); err != nil {
 		return err
 	}
-	last, err := r.store.LastIndex()
+	end, err := r.logEnd()
 	if err != nil {
 		return err
 	}
-	end, err := r.positionAt(last)
-	if err != nil {
-		return err
-	}
-	// A state that a leader has sent may be ahead of the log that it replaces.
-	applied := r.machine.Applied()
-	if at := (position{applied.Term, applied.Index}); end.before(at) {
-		end = at
-	}
+	r.doubt.began.Store(&end)
 	if end.before(known.end) {
 		c := &cutLog{end: end, synced: known.end, noticed: time.Now()}
 		r.cut.Store(c)
 		r.log.Error("the Raft log was cut short while the node was down", "last", end.index, "synced", known.end.index)
 	}
 	return nil
+}
+
+// logEnd returns where the log ends. A state that a leader has sent may be ahead of the log that it
+// replaces.
+func (r *Replica) logEnd() (position, error) {
+	last, err := r.store.inner.LastIndex()
+	if err != nil {
+		return position{}, err
+	}
+	end, err := r.positionAt(last)
+	applied := r.machine.Applied()
+	if at := (position{applied.Term, applied.Index}); end.before(at) {
+		end = at
+	}
+	return end, err
 }
 
 // destroyAgain destroys replicas whose tombstones are missing because the log store was cut short
@@ -166,7 +173,8 @@ func (r *Replica) appended(l *raft.Log) {
 	if c == nil || c.lost || end.before(c.synced) {
 		return
 	}
-	if voters(r.members()) <= 1 {
+	// The configuration may be older than l, so a follower may see its leader as the only voter.
+	if own, _ := r.member(r.id); own.Voter && voters(r.members()) == 1 {
 		r.cut.Store(&cutLog{end: c.end, synced: c.synced, noticed: c.noticed, lost: true})
 		return
 	}
@@ -188,7 +196,8 @@ func (r *Replica) shortening(from, to uint64) error {
 	}
 	// The library also removes old entries, from the first one on, while it replaces others.
 	if r.store.lenient.Load() && from > first && from <= r.machine.Applied().Index {
-		err := fmt.Errorf("the leader replaces entry %d, but the state contains it: a recovery of the shard was begun here and given up", from)
+		err := fmt.Errorf("the leader replaces entry %d, but the state contains it: "+
+			"a recovery of the shard was begun here and given up, or other nodes have lost acknowledged writes", from)
 		r.fail(replicaFailed, err)
 		return err
 	}
@@ -208,8 +217,11 @@ func (r *Replica) whole() error { return r.missesNothingOf(position{}) }
 // missesNothingOf returns an error if the log was cut short, and a log that ends at a position
 // may miss entries that this replica has acknowledged. Then it must not vote for the
 // candidate. Raft votes only for logs at least as new as the voter's own; here the voter's own
-// log is the one from before the cut (R16).
+// log is the one from before the cut (R16), or in doubt the newest of the other voters (R18).
 func (r *Replica) missesNothingOf(candidate position) error {
+	if newest := r.doubt.newest.Load(); r.inDoubt() && (newest == nil || candidate.before(*newest)) {
+		return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s may have forgotten entries, and votes only for the newest log of all voters", r.id)
+	}
 	if c := r.cut.Load(); c != nil && !c.lost && candidate.before(c.synced) {
 		return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s has lost the end of its log, and votes only for replicas that have it", r.id)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-db/quorate/internal/simnet"
+	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -94,6 +94,28 @@ func TestCutLogVotesForACompleteOne(t *testing.T) {
 		c.until("led by the complete replica", time.Minute, func() bool { leader, ok := c.replica(cut).Leader(); return ok && leader == l })
 		c.putSomewhere("after", "v")
 		c.until("refilled", time.Minute, func() bool { return problemOf(c.replica(cut)) == "" && machineOf(c.replica(cut)).get("k19") == "v" })
+	})
+}
+
+// TestCutLogOfNewVoter: a replica loses the entry that gave it a vote, so its leader seems to be the only
+// voter. It gets everything back, and must not report a loss.
+func TestCutLogOfNewVoter(t *testing.T) {
+	bubble(t, 1, func(c *testCluster) {
+		two := kv.ServerID{Node: 2, Shard: testShard, Incarnation: 1}
+		c.up(2)
+		c.create(2, testShard, 1, nil)
+		c.eventually("added", func(ctx context.Context, l *Replica) error { return l.AddNonvoter(ctx, two) })
+		c.mustPut(c.leader(), "k", "v")
+		c.eventually("promoted", func(ctx context.Context, l *Replica) error { return l.Promote(ctx, two) })
+		c.converged()
+		pause(time.Second)
+		c.down(2)
+		c.cut(2, 1)
+		c.net.Isolate(1, true)
+		c.up(2)
+		c.until("noticed", time.Minute, func() bool { return problemOf(c.replica(2)) == "log-cut-short" })
+		c.net.Isolate(1, false)
+		c.until("mended", time.Minute, func() bool { return problemOf(c.replica(2)) == "" })
 	})
 }
 

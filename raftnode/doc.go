@@ -10,6 +10,56 @@
 // state machine and the log stores outlive instances. One goroutine, the supervisor, owns the
 // instance: it reacts to changes of leadership, and only it starts and stops Raft.
 //
+// # Files
+//
+// The host and its replicas:
+//
+//	host.go, host_replicas.go     open and close the host; create and destroy replicas
+//	replica.go, instance.go       the supervisor; one run of raft.Raft
+//	statemachine.go, fsm.go       the machine's interface; its adapter to the library
+//	record.go, configuration.go   a replica's stored record; its members
+//	membership.go                 add, promote and remove members; transfer leadership
+//	options.go, hooks.go, status.go, errors.go
+//
+// Writes and reads:
+//
+//	propose.go, queue.go          group commands into entries
+//	versions.go, close.go         assign versions; close a shard through a version
+//	clock.go, time.go             the leader's bounded clock (R8)
+//	ownlog.go                     write the leader's log while followers write theirs
+//	readindex.go, terms.go        confirm read indexes (R7)
+//	freshness.go                  bound the age of stale reads
+//
+// Messages:
+//
+//	transport.go, pipeline.go     send the library's requests
+//	gather.go                     batch messages to one peer
+//	handlers.go, inbox.go         receive requests; decide on votes (R14)
+//	wire.go                       encoding
+//
+// Logs and snapshots:
+//
+//	logs.go, logstore.go          the node's log stores; one replica's log
+//	logsize.go, logbudget.go      measure and truncate logs (R10)
+//	snapshot.go, save.go          take snapshots; retry a failed flush (R15)
+//	snapshot_files.go             snapshots that are stored as files
+//	snapshot_send.go, snapshot_receive.go, snapshot_wire.go
+//	                              stream and stage snapshots (R11)
+//
+// Failures:
+//
+//	failover.go                   start an election early when the leader is gone
+//	stall.go, slowdisk.go, aside.go
+//	                              disks that hang or are slow (R13)
+//	room.go                       full disks
+//	marks.go, cutlog.go, logcheck.go
+//	                              logs that lost entries or are damaged (R16)
+//	repair.go                     damaged states (R17)
+//	doubt.go                      old copies of a data directory (R18)
+//	alone.go, conclude.go         continue after a majority is lost
+//
+// Helpers: logger.go, slot.go, waiters.go. Faults for tests: planted_on.go, planted_off.go.
+//
 // # Invariants
 //
 // The code cites these numbers. "Rule" refers to docs/internals/protocols.md.
@@ -42,7 +92,8 @@
 //	R12 A replica whose storage or machine has failed is mute from that moment: it sends no
 //	    messages and answers none. Then it stops.
 //	R13 A leader whose disk hangs is mute until the write returns, so that the others elect a new
-//	    leader. (hashicorp/raft #503, #614, #666)
+//	    leader (hashicorp/raft #503, #614, #666). One whose disk is far slower than its followers'
+//	    asks one of them to stand. Both refuse requests from then on, before Raft has noticed.
 //	R14 Votes depend on terms and logs alone, not on whether the receiver knows the candidate as a
 //	    voter: the receiver's configuration may be the older one. The exception is an election
 //	    while a leader is in office.
@@ -55,6 +106,12 @@
 //	    its mark at start has lost entries that it acknowledged. Until a leader has sent entries
 //	    at least as new as the mark, it does not stand for election, and votes only for
 //	    candidates whose log is at least as new as the mark.
+//	R17 A replica whose state is damaged or lost keeps its log and its vote. It does not stay the
+//	    leader while a voter is whole, and applies nothing while it fetches the leader's state.
+//	    (Rule 25)
+//	R18 A replica in doubt may have forgotten entries and votes. It does not stand for election
+//	    until it has caught up with a leader, or knows that no voter's log is newer. It votes only
+//	    for a log as new as that of every other voter. (Rule 24)
 //
 // # Order of locks
 //

@@ -13,8 +13,8 @@ import (
 
 const (
 	// When a leader's process has died, its followers stand for election one after the other,
-	// electionStagger apart. Two candidates at once would split the votes, which costs an
-	// election timeout. A request for a vote may take that long on machines that are busy
+	// electionStagger and a round trip apart. Two candidates at once would split the votes, which
+	// costs an election timeout. A request for a vote may take that long on machines that are busy
 	// because they have just lost one. Up to electionJitter is added at random.
 	electionStagger = 100 * time.Millisecond
 	electionJitter  = 5 * time.Millisecond
@@ -23,16 +23,25 @@ const (
 // unreachable is called by the mesh when a node's process is gone. A follower of a leader on
 // that node does not wait for its timeout. If the node is back already, or was never gone, the
 // only cost is a short election: votes depend on the log alone.
-func (h *Host) unreachable(node kv.NodeID) {
+func (h *Host) unreachable(node kv.NodeID) { h.replaceLeadersOn(node, 0) }
+
+// silent is called when no node reaches a node any more. The library takes up to three times
+// Timing.Heartbeat to notice, and elects a leader only when a majority has noticed.
+func (h *Host) silent(node kv.NodeID) { h.replaceLeadersOn(node, h.opts.Timing.Heartbeat) }
+
+// replaceLeadersOn has the replicas stand that follow a leader on a node, and have not heard from it for
+// at least quiet.
+func (h *Host) replaceLeadersOn(node kv.NodeID, quiet time.Duration) {
 	for _, r := range h.Replicas() {
 		leader, ok := r.leader()
 		if !ok || leader.Node != node || leader == r.id {
 			continue
 		}
 		inst := r.inst.Load()
-		if rank, ok := r.rank(leader); ok && inst != nil {
+		if rank, ok := r.rank(leader); ok && inst != nil && time.Since(inst.raft.LastContact()) >= quiet {
 			term := inst.raft.CurrentTerm()
-			h.later(time.Duration(rank)*electionStagger+rand.N(electionJitter), func() { r.succeed(leader, term) })
+			stagger := electionStagger + r.farthestVoter(node)
+			h.later(time.Duration(rank)*stagger+rand.N(electionJitter), func() { r.succeed(leader, term) })
 		}
 	}
 }
@@ -82,6 +91,9 @@ func (r *Replica) succeed(gone kv.ServerID, term uint64) {
 	if inst == nil || ok && leader != gone || r.mute.Load() > 0 || inst.raft.CurrentTerm() != term {
 		return
 	}
+	if r.host.SlowDisk() > 0 {
+		return // the next in turn stands
+	}
 	now := time.Now()
 	r.mu.Lock()
 	recent := now.Sub(r.hurried) < r.host.opts.Timing.Election
@@ -92,7 +104,7 @@ func (r *Replica) succeed(gone kv.ServerID, term uint64) {
 	if recent {
 		return
 	}
-	r.log.Info("the leader's process is gone; standing for election", "leader", gone.Node)
+	r.log.Info("the leader is gone; standing for election", "leader", gone.Node)
 	inst.timeoutNow()
 }
 

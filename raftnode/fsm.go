@@ -33,11 +33,10 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 	if len(logs) > 0 && !planted.On(planted.ApplyBeforeSync) {
 		f.r.store.own.wait(logs[len(logs)-1].Index)
 	}
-	if f.r.failure.Load() != nil {
+	if f.r.failure.Load() != nil || f.r.repair.halted.Load() {
 		return answers
 	}
 	entries := make([]kv.Entry, 0, len(logs))
-	bytes := 0
 	var broken error
 	for _, l := range logs {
 		e, err := f.entry(l)
@@ -45,7 +44,6 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 			broken = err
 			break
 		}
-		bytes += len(l.Data)
 		entries = append(entries, e)
 	}
 	start := time.Now()
@@ -55,6 +53,11 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 	if errors.Is(err, ErrGone) {
 		f.r.giveUp(err)
+		return answers
+	}
+	if err != nil && f.r.damage() != nil && kv.CodeOf(err) == kv.CodeCorrupt {
+		f.r.repair.halted.Store(true) // R17
+		f.r.Repair()
 		return answers
 	}
 	if err != nil {
@@ -68,7 +71,7 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 	for i := range results {
 		answers[i] = &results[i]
 	}
-	f.r.appliedEntries(len(entries), bytes, time.Since(start))
+	f.r.appliedEntries(len(entries), time.Since(start))
 	if broken != nil {
 		f.r.fail(replicaFailed, fmt.Errorf("apply: %w", broken))
 	}
@@ -118,9 +121,8 @@ func (r *Replica) entryResponse(future raft.ApplyFuture) (*kv.EntryResult, error
 }
 
 // appliedEntries is called after entries were applied.
-func (r *Replica) appliedEntries(entries, bytes int, took time.Duration) {
-	r.sinceSnapshot.entries.Add(int64(entries))
-	r.sinceSnapshot.bytes.Add(int64(bytes))
+func (r *Replica) appliedEntries(entries int, took time.Duration) {
+	r.sinceSnapshot.Add(int64(entries))
 	r.waiters.advance(r.machine.Applied().Index)
 	if hook := r.host.opts.Hooks.Applied; hook != nil {
 		hook(r.id, entries, took)

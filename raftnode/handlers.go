@@ -17,6 +17,8 @@ func (h *Host) handle() {
 	m := h.opts.Mesh
 	m.Handle(peer.MethodTerms, h.handleTerms)
 	m.Handle(peer.MethodClock, h.handleClock)
+	m.Handle(peer.MethodRepair, h.handleRepair)
+	m.Handle(peer.MethodLogEnd, h.addressed((*Replica).handleLogEnd))
 	m.Handle(peer.MethodAppendEntries, h.addressed((*Replica).handleAppend))
 	m.Handle(peer.MethodRequestVote, h.plantedVotes(h.addressed((*Replica).handleVote)))
 	m.Handle(peer.MethodPreVote, h.plantedVotes(h.addressed((*Replica).handlePreVote)))
@@ -31,6 +33,9 @@ func (h *Host) handle() {
 		return nil
 	}))
 	m.OnUnreachable(h.unreachable)
+	if relay, ok := m.(*peer.Relay); ok {
+		relay.OnSilent(h.silent)
+	}
 }
 
 // replicaHandler decodes a message and ensures that it is answered, or returns an error as the
@@ -142,7 +147,7 @@ func (r *Replica) handleAppend(e envelope, in *wireReader, reply func([]byte, er
 		return malformed(err)
 	}
 	if len(m.Entries) > 0 {
-		if err := r.room(); err != nil {
+		if err := r.roomFor(m); err != nil {
 			return err
 		}
 	}
@@ -190,7 +195,7 @@ func (r *Replica) handleVote(e envelope, in *wireReader, reply func([]byte, erro
 	if err != nil {
 		return malformed(err)
 	}
-	if err := errors.Join(r.mayVote(), r.missesNothingOf(position{b.lastTerm, b.lastIndex})); err != nil {
+	if err := errors.Join(r.mayVote(), r.mayElect(e.from.Node, position{b.lastTerm, b.lastIndex})); err != nil {
 		return err
 	}
 	m := &raft.RequestVoteRequest{
@@ -207,7 +212,7 @@ func (r *Replica) handlePreVote(e envelope, in *wireReader, reply func([]byte, e
 	if err != nil {
 		return malformed(err)
 	}
-	if err := errors.Join(r.mayVote(), r.missesNothingOf(position{b.lastTerm, b.lastIndex})); err != nil {
+	if err := errors.Join(r.mayVote(), r.mayElect(e.from.Node, position{b.lastTerm, b.lastIndex})); err != nil {
 		return err
 	}
 	m := &raft.RequestPreVoteRequest{RPCHeader: r.preVoteHeader(e), Term: b.term, LastLogIndex: b.lastIndex, LastLogTerm: b.lastTerm}

@@ -31,6 +31,8 @@ type Hooks struct {
 	// Stalled: a write to the log has passed its deadline (true), or such a write
 	// has returned after all (false).
 	Stalled func(id kv.ServerID, stalled bool)
+	// Repaired: a damaged state was replaced by a whole one.
+	Repaired func(id kv.ServerID, damage error)
 	// Failed: the replica stops for good. storage is true if a write, sync or flush of its log
 	// or its machine failed. After that, the disk's content cannot be trusted, and the node
 	// must end its process. Otherwise something of this one replica is damaged or of a newer

@@ -20,13 +20,10 @@ import (
 // tickInterval is how often a host looks after its replicas.
 const tickInterval = time.Second
 
-const (
-	// entriesInFlight is how many entries of a leader may be on their way at the same time. Each
-	// may raise the ceiling with a second one, and all must fit Raft's queue: 3 at most.
-	entriesInFlight = 2
-	// snapshotBytes is after how many applied bytes a snapshot is taken.
-	snapshotBytes = 64 << 20
-)
+// entriesInFlight is how many entries of a leader may be on their way at the same time. Each may
+// raise the ceiling with a second one, and all must fit Raft's queue: 3 at most. For a distant
+// majority, see followDistance.
+const entriesInFlight = 2
 
 // Host holds the replicas of one node. Its methods may be called from any
 // goroutine, Close once.
@@ -38,6 +35,8 @@ type Host struct {
 	clocks clocks
 	stages *semaphore.Weighted // snapshots that are being received
 	marks  *marks
+	disk   diskSpeed
+	logs   *logBudget
 
 	ctx    context.Context // ends when the host closes
 	cancel context.CancelFunc
@@ -45,6 +44,7 @@ type Host struct {
 
 	changes slot        // Create and Destroy, one at a time
 	leaving atomic.Bool // HandOver was called
+	doubt   hostDoubt
 
 	mu       sync.Mutex
 	closing  bool
@@ -69,6 +69,7 @@ func Open(ctx context.Context, opts Options) (*Host, error) {
 		clocks:   clocks{samples: map[kv.NodeID]clockSample{}},
 		stages:   semaphore.NewWeighted(stagesMax),
 		changes:  newSlot(),
+		logs:     newLogBudget(opts.LogBudget),
 		replicas: map[kv.ShardID]*Replica{}, incomplete: map[kv.ServerID]bool{},
 		timers: map[*time.Timer]struct{}{},
 	}
@@ -95,6 +96,8 @@ func Open(ctx context.Context, opts Options) (*Host, error) {
 	}
 	h.wg.Add(1)
 	go h.run()
+	h.wg.Go(h.watchDisk)
+	h.wg.Go(h.keepLogs)
 	return h, nil
 }
 
@@ -171,7 +174,7 @@ func (h *Host) openReplica(record Record) (*Replica, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the state of %s: %w", record.ID, err)
 	}
-	store, err := h.opts.Logs.Open(record.ID, record.Kind)
+	store, err := h.openLog(record)
 	if err != nil {
 		return nil, fmt.Errorf("open the log of %s: %w", record.ID, err)
 	}
@@ -292,24 +295,11 @@ func (h *Host) run() {
 		select {
 		case <-tick.C:
 			h.askClocks(h.Replicas()...)
-			h.takeSnapshots()
+			for _, r := range h.Replicas() {
+				r.Repair()
+			}
 		case <-h.ctx.Done():
 			return
-		}
-	}
-}
-
-// takeSnapshots puts the state of those replicas on disk that have applied enough
-// since the last time, one after the other: they share a disk.
-func (h *Host) takeSnapshots() {
-	t := h.opts.Timing
-	for _, r := range h.Replicas() {
-		due := r.sinceSnapshot.entries.Load() >= t.SnapshotEntries || r.sinceSnapshot.bytes.Load() >= snapshotBytes
-		if now := time.Now(); !due || r.failure.Load() != nil || r.snaps.protected(now) || !r.saves.due(now) {
-			continue
-		}
-		if err := r.Snapshot(h.ctx); err != nil && h.ctx.Err() == nil && r.saves.problem() == nil {
-			r.log.Warn("could not take a snapshot", "err", err)
 		}
 	}
 }

@@ -42,11 +42,15 @@ const stepDownRetry = 100 * time.Millisecond
 func (r *Replica) startInstance() (*instance, error) {
 	r.store.own.wait(math.MaxUint64) // the last instance has ended, perhaps not its last write
 	r.store.lenient.Store(false)
+	r.repair.halted.Store(false)
 	if !r.checked {
 		if err := r.checkLog(); err != nil {
 			return nil, err
 		}
 		r.checked = true
+	}
+	if err := r.refuseLostLog(); err != nil {
+		return nil, err
 	}
 	if err := r.reconcile(); err != nil {
 		return nil, err
@@ -105,8 +109,8 @@ func (r *Replica) raftConfig() *raft.Config {
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
 	c.NoSnapshotRestoreOnStart = true // R9
-	c.TrailingLogs = uint64(t.TrailingEntries)
-	// The host decides when to take snapshots.
+	// The host decides when to take snapshots, and truncates the log itself.
+	c.TrailingLogs = math.MaxUint64
 	c.SnapshotInterval = 24 * time.Hour
 	c.SnapshotThreshold = math.MaxUint64
 	return c
@@ -146,7 +150,7 @@ func (r *Replica) reconcile() error {
 	}
 	if first > applied.Index+1 {
 		return kv.Errorf(kv.CodeCorrupt, kv.OutcomeUnknown,
-			"replica %s: the state is at %d, but the log begins at %d", r.id, applied.Index, first)
+			"%w: replica %s: the state is at %d, but the log begins at %d", errStateMissing, r.id, applied.Index, first)
 	}
 	drop := last < applied.Index
 	if !drop && first <= applied.Index {
@@ -172,7 +176,7 @@ func (r *Replica) reconcile() error {
 // sends again or that arrive out of order. The leader then goes back to before the index, has
 // no log there, sends its state, learns that the follower has it, sends the same entries again,
 // and so on for ever. (When a log is truncated, some entries remain and serve the same purpose:
-// see trailing.)
+// see truncate.)
 func (r *Replica) anchor() error {
 	applied := r.machine.Applied()
 	last, err := r.store.LastIndex()

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -83,6 +84,13 @@ func (l *NodeLogs) removeBolt(id kv.ServerID) error {
 	return raftlog.RemoveBolt(l.boltOf(id))
 }
 
+func (l *NodeLogs) setAside(id kv.ServerID) error {
+	if l.boltDir == "" {
+		return errors.New("the log has no file of its own")
+	}
+	return raftlog.SetBoltAside(l.boltOf(id))
+}
+
 // MaxIncarnation returns the highest incarnation of a shard that this node has or had a replica
 // of, false if there was none. It is cheap.
 func (l *NodeLogs) MaxIncarnation(shard kv.ShardID) (uint64, bool) {
@@ -113,6 +121,11 @@ func (l *NodeLogs) Tombstone(shard kv.ShardID) error {
 		}
 	}
 	return err
+}
+
+// Reclaim frees the disk space of deleted entries. liveBytes is the size of the others.
+func (l *NodeLogs) Reclaim(ctx context.Context, liveBytes int64) error {
+	return l.shared.Reclaim(ctx, liveBytes)
 }
 
 // Open returns the log of a replica.

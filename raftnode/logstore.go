@@ -24,12 +24,14 @@ type logStore struct {
 	*raftlog.Guarded
 	inner LogStore
 	r     *Replica
+	size  logSize
 
 	// lenient: a run of Raft has begun. Where an error would make the library panic, the
 	// replica is first made mute and then reports success, so that the run ends in order
 	// without sending anything more.
-	lenient atomic.Bool
-	own     ownWrite
+	lenient  atomic.Bool
+	own      ownWrite
+	sideline sideline
 	// voteTerm is the term of a vote whose candidate is not stored yet. Only the library's main loop
 	// votes.
 	voteTerm uint64
@@ -43,6 +45,10 @@ var (
 
 func newLogStore(r *Replica, inner LogStore) *logStore {
 	s := &logStore{inner: inner, r: r}
+	if r.record.Kind == Durable {
+		s.size.budget = r.host.logs
+	}
+	s.size.open(inner)
 	hooks := &r.host.opts.Hooks
 	s.Guarded = raftlog.Guard(inner, raftlog.GuardOptions{
 		Deadline: r.host.opts.Timing.WriteDeadline,
@@ -107,8 +113,11 @@ func (s *logStore) proposed(l *raft.Log) bool {
 }
 
 func (s *logStore) append(logs []*raft.Log) error {
+	began := s.r.host.disk.begin()
 	err := s.Guarded.StoreLogs(logs)
+	s.r.host.disk.end(began)
 	if err == nil && len(logs) > 0 {
+		s.size.append(logs)
 		s.r.appended(logs[len(logs)-1])
 	}
 	return err
@@ -128,6 +137,7 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 	if err := s.r.shortening(from, to); err != nil {
 		return err
 	}
+	s.size.remove(from, to)
 	return s.Guarded.DeleteRange(from, to)
 }
 
@@ -138,7 +148,9 @@ func (s *logStore) SetUint64(key []byte, value uint64) error {
 		s.voteTerm = value
 		return nil
 	}
+	began := s.r.host.disk.begin()
 	err := s.Guarded.SetUint64(key, value)
+	s.r.host.disk.end(began)
 	if err != nil && bytes.Equal(key, keyCurrentTerm) {
 		return nil
 	}
@@ -149,6 +161,7 @@ func (s *logStore) SetUint64(key []byte, value uint64) error {
 // order, a crash in between would give the vote of the new term to an earlier candidate
 // (hashicorp/raft #661). In this order it leaves a wrong vote in a term that has ended.
 func (s *logStore) Set(key, value []byte) error {
+	defer s.r.host.disk.end(s.r.host.disk.begin())
 	if err := s.Guarded.Set(key, value); err != nil || !bytes.Equal(key, keyLastVoteCand) {
 		return err
 	}
@@ -163,5 +176,6 @@ func (s *logStore) Set(key, value []byte) error {
 func (s *logStore) close() error {
 	s.own.wait(math.MaxUint64)
 	s.Wait()
+	s.size.remove(0, math.MaxUint64)
 	return s.inner.Close()
 }

@@ -221,7 +221,7 @@ func (r *Replica) successor(ctx context.Context, inst *instance, term uint64, to
 	for _, id := range asked {
 		r.host.terms.ask(id, func(a termsAnswer) { answers <- candidate{id, a} })
 	}
-	patience := time.NewTimer(r.host.opts.Timing.Election / 4)
+	patience := time.NewTimer(r.host.opts.Timing.Election/4 + 2*r.farthestVoter(0))
 	defer patience.Stop()
 	var best candidate
 	commit := inst.raft.CommitIndex()
@@ -314,30 +314,36 @@ func (r *Replica) transferRefused() {
 // Snapshot has the state put on disk and the log cut. It returns when that is
 // done; having nothing new is no error.
 func (r *Replica) Snapshot(ctx context.Context) error {
+	_, err := r.snapshot(ctx, r.host.logs.limits().Usual/keptShare)
+	return err
+}
+
+// snapshot is Snapshot that leaves keep bytes of the log. It returns the size of what it removed.
+func (r *Replica) snapshot(ctx context.Context, keep int64) (int64, error) {
 	inst := r.inst.Load()
 	if inst == nil || r.failure.Load() != nil || !inst.begin() {
-		return r.errStopped()
+		return 0, r.errStopped()
 	}
-	reload := inst.raft.ReloadableConfig()
-	reload.TrailingLogs = trailing(r.sinceSnapshot.entries.Load(), r.sinceSnapshot.bytes.Load(), r.host.opts.Timing.TrailingEntries)
+	if _, leads := inst.leading(); !leads {
+		r.followers.forget()
+	}
+	var freed int64
 	done := make(chan error, 1)
-	r.wg.Add(1)
-	go func() {
-		defer r.wg.Done()
+	r.wg.Go(func() {
 		defer inst.end()
-		if err := inst.raft.ReloadConfig(reload); err != nil {
-			done <- err
-			return
+		err := inst.raft.Snapshot().Error()
+		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
+			freed, err = r.truncate(keep)
 		}
-		done <- inst.raft.Snapshot().Error()
-	}()
+		done <- err
+	})
 	select {
 	case err := <-done:
-		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
-			return nil
+		if err != nil {
+			return 0, withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone, "replica %s: snapshot: %w", r.id, err))
 		}
-		return withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone, "replica %s: snapshot: %w", r.id, err))
+		return freed, nil
 	case <-ctx.Done():
-		return readError(r.errWaited(ctx, "snapshot"))
+		return 0, readError(r.errWaited(ctx, "snapshot"))
 	}
 }

@@ -38,17 +38,28 @@ type Options struct {
 	// replicas are then refused, and the senders give up: after a recovery, a majority of the old
 	// replicas may return. May be nil; it must be cheap.
 	Ended func(kv.ShardID) bool
+	// Peers returns the other nodes, which a replica that has lost its state asks for one (R17). If it
+	// is nil, such a replica fails.
+	Peers func() []kv.NodeID
+	// Vouched reports whether replicas may exchange votes with those of another node (R18). It must be
+	// cheap. If it is nil, they may.
+	Vouched func(kv.NodeID) bool
 	// Now is the wall clock; nil is time.Now.
 	Now    func() time.Time
 	Timing Timing
 	// SnapshotRate limits the bytes of snapshots that leave the node; nil: no limit.
 	SnapshotRate *rate.Limiter
+	// LogBudget returns the bounds of the logs, which may change with the disk's free space. nil
+	// means DefaultLogBudget. It must be cheap.
+	LogBudget func() LogBudget
 	// Room returns an error while the disk is too full to accept entries and snapshots from
 	// other nodes' leaders; may be nil. It is called for each of them and must be cheap. The
 	// meta shard's entries are few and always accepted.
-	Room   func() error
-	Logger *slog.Logger
-	Hooks  Hooks
+	Room func() error
+	// Reserve, if not nil, takes some entries although Room returns an error.
+	Reserve Reserve
+	Logger  *slog.Logger
+	Hooks   Hooks
 }
 
 // Timing is everything that is measured in time. The zero value of a field is its
@@ -61,8 +72,8 @@ type Timing struct {
 	Append        time.Duration // an append without an answer is repeated after so long; 3 s
 	WriteDeadline time.Duration // a write to the log that takes longer is a stall (R13); 3 s
 	ClockLimit    time.Duration // how far a leader's clock may be ahead of its voters' (R8); 1 s
-	// SnapshotEntries is after how many applied entries a snapshot is taken, unless snapshotBytes
-	// were applied before; 16384.
+	// SnapshotEntries is after how many applied entries a snapshot is taken, unless the logs
+	// have passed their budget before; 16384.
 	SnapshotEntries int64
 	// TrailingEntries is how many entries a snapshot leaves in the log at most, for
 	// followers that are a little behind; 8192.
@@ -92,6 +103,9 @@ func (t *Timing) setDefaults() {
 
 func (o *Options) setDefaults() {
 	o.Timing.setDefaults()
+	if o.LogBudget == nil {
+		o.LogBudget = func() LogBudget { return DefaultLogBudget }
+	}
 	if o.Now == nil {
 		o.Now = time.Now
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -23,7 +24,7 @@ import (
 func TestErrorTableIsTotal(t *testing.T) {
 	dir, err := exec.Command("go", "list", "-f", "{{.Dir}}", "github.com/hashicorp/raft").Output()
 	if err != nil {
-		t.Skipf("cannot find the library's source: %v", err)
+		sample.Unavailable(t, "cannot find the library's source: %v", err)
 	}
 	files, err := filepath.Glob(filepath.Join(strings.TrimSpace(string(dir)), "*.go"))
 	if err != nil || len(files) == 0 {

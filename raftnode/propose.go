@@ -23,6 +23,7 @@ type proposer struct {
 	queue    queue
 	turn     chan struct{} // held by the lane that gathers and stamps
 	versions versions      // owned by the holder of turn
+	widened  bool          // see followDistance; owned by the holder of turn
 	// relearn: an entry was rejected or lost, so versions must read the machine again.
 	relearn atomic.Bool
 }
@@ -39,9 +40,16 @@ func (r *Replica) Propose(ctx context.Context, data []byte, versions uint32) ([]
 // versions above after. Pass only versions that a shard has answered, never a client's: the
 // shard's later versions are above it, too.
 func (r *Replica) ProposeAfter(ctx context.Context, data []byte, versions uint32, after kv.Version) ([]byte, error) {
-	return r.propose(ctx, &proposal{
-		command: kv.EntryCommand{Data: data, Versions: versions, Format: kv.EntryFormatTransactions}, after: after,
-	})
+	return r.ProposeCommand(ctx, kv.EntryCommand{Data: data, Versions: versions, Format: kv.EntryFormatTransactions}, after)
+}
+
+// ProposeCommand is ProposeAfter for a command that names the entry format that it needs. The
+// caller makes sure that the cluster's level allows that format.
+func (r *Replica) ProposeCommand(ctx context.Context, command kv.EntryCommand, after kv.Version) ([]byte, error) {
+	if command.Format > kv.EntryFormat {
+		return nil, withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "this release does not know entry format %d", command.Format))
+	}
+	return r.propose(ctx, &proposal{command: command, after: after})
 }
 
 func (r *Replica) propose(ctx context.Context, p *proposal) ([]byte, error) {
@@ -52,6 +60,7 @@ func (r *Replica) propose(ctx context.Context, p *proposal) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, r.errWaited(ctx, "propose")
 	}
+	sidelined := r.store.sideline.next()
 	if err := r.mayPropose(); err != nil {
 		return nil, err
 	}
@@ -66,6 +75,7 @@ func (r *Replica) propose(ctx context.Context, p *proposal) ([]byte, error) {
 	case a := <-p.answer:
 		return a.result, a.err
 	case <-ctx.Done():
+	case <-sidelined.Done():
 	case <-r.ended: // there is no one left to answer
 	}
 	return r.leave(ctx, p)
@@ -76,7 +86,7 @@ func (r *Replica) mayPropose() error {
 	if r.failure.Load() != nil || r.inst.Load() == nil {
 		return r.errStopped()
 	}
-	if _, _, leads := r.leading(); !leads {
+	if _, _, leads := r.leading(); !leads || r.aside() {
 		return r.errNotLeader()
 	}
 	return nil
@@ -155,6 +165,7 @@ func (r *Replica) gather() *group {
 		if !ready {
 			continue // startTerm wakes us
 		}
+		r.followDistance()
 		members := r.proposer.queue.take()
 		if len(members) == 0 {
 			continue

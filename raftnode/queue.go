@@ -64,6 +64,11 @@ type queue struct {
 	expected int
 	until    time.Time
 	timer    *time.Timer // wakes a lane then
+
+	// If spacing is set, the majority is far away. Entries then leave that far apart, without waiting
+	// for those in flight.
+	spacing time.Duration
+	taken   time.Time // when the last group was
 }
 
 // unansweredMax is how long a leader may answer no write before it reports a problem. A change of
@@ -110,8 +115,15 @@ func (q *queue) push(p *proposal) bool {
 
 // dueLocked reports whether it is time for another entry.
 func (q *queue) dueLocked() bool {
+	if q.spacing > 0 && len(q.waiting) > 0 {
+		wait := q.spacing - time.Since(q.taken)
+		if wait <= 0 {
+			return true
+		}
+		q.wakeInLocked(wait)
+	}
 	if len(q.waiting) >= pipelineCommandsMin || q.bytes >= pipelineBytesMin {
-		return true
+		return q.spacing == 0 || q.inFlight < entriesInFlight
 	}
 	return q.inFlight == 0 && (len(q.waiting) >= q.expected || !time.Now().Before(q.until))
 }
@@ -144,6 +156,9 @@ func (q *queue) take() []*proposal {
 			q.progress = time.Now()
 		}
 		q.inFlight++
+		if q.spacing > 0 {
+			q.taken = time.Now()
+		}
 	}
 	if len(q.waiting) > 0 {
 		q.signal() // for another lane
@@ -165,14 +180,28 @@ func (q *queue) finish() {
 	q.inFlight--
 	q.progress = time.Now()
 	if wait := q.until.Sub(q.progress); q.inFlight == 0 && wait > 0 {
-		if q.timer == nil {
-			q.timer = time.AfterFunc(wait, q.signal)
-		} else {
-			q.timer.Reset(wait)
-		}
+		q.wakeInLocked(wait)
 	}
 	q.mu.Unlock()
 	q.signal()
+}
+
+func (q *queue) wakeInLocked(wait time.Duration) {
+	if q.timer == nil {
+		q.timer = time.AfterFunc(wait, q.signal)
+	} else {
+		q.timer.Reset(wait)
+	}
+}
+
+// space sets the spacing of entries, 0 for none.
+func (q *queue) space(spacing time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if spacing == 0 && q.spacing > 0 && q.inFlight == 0 {
+		q.until = time.Time{} // the timer may have been set for the spacing
+	}
+	q.spacing = spacing
 }
 
 // putBack returns a group to the front, to be proposed again. It drops proposals whose callers

@@ -73,7 +73,11 @@ func (r *Replica) ReadIndex(ctx context.Context) error {
 		if r.failure.Load() != nil || r.ctx.Err() != nil {
 			return readError(r.errStopped())
 		}
-		err := r.readOnce(ctx)
+		sidelined := r.store.sideline.next()
+		if r.aside() {
+			return readError(r.errNotLeader())
+		}
+		err := r.readOnce(ctx, sidelined)
 		if err == nil {
 			return nil
 		}
@@ -81,7 +85,7 @@ func (r *Replica) ReadIndex(ctx context.Context) error {
 			return readError(r.errWaited(ctx, "read index"))
 		}
 		var e *kv.Error
-		if !errors.As(err, &e) || !e.Retryable() || e.Code == kv.CodeOverloaded {
+		if !errors.As(err, &e) || !e.Retryable() || e.Code == kv.CodeOverloaded || sidelined.Err() != nil {
 			return readError(err)
 		}
 		select {
@@ -98,7 +102,7 @@ func readError(err error) error {
 	return &e
 }
 
-func (r *Replica) readOnce(ctx context.Context) error {
+func (r *Replica) readOnce(ctx, sidelined context.Context) error {
 	type result struct {
 		answer readAnswer
 		err    error
@@ -108,13 +112,15 @@ func (r *Replica) readOnce(ctx context.Context) error {
 	var got result
 	select {
 	case got = <-ch:
+	case <-sidelined.Done():
+		return r.errNotLeader()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	if got.err != nil {
 		return got.err
 	}
-	if err := r.WaitApplied(ctx, got.answer.index); err != nil {
+	if err := r.awaitIndex(ctx, sidelined, got.answer.index); err != nil {
 		return err
 	}
 	if _, term, leads := r.leading(); got.answer.led && (!leads || term != got.answer.term) {
@@ -319,7 +325,8 @@ func (q *reader) askLeader(round *readRound, leader kv.ServerID) {
 		return
 	}
 	req := appendUvarint(envelope{from: q.r.id, to: leader}.append(nil), q.r.host.termsOf(q.r.id).term)
-	deadline := time.Now().Add(q.r.host.terms.timeout)
+	// The leader may have to finish a round with its voters, and begin another.
+	deadline := time.Now().Add(q.r.host.terms.timeout + allowance(q.r.host.opts.Mesh, leader.Node) + 2*q.r.farthestVoter(0))
 	q.r.host.opts.Mesh.Send(leader.Node, peer.MethodReadIndex, req, deadline, func(resp []byte, err error) {
 		if err != nil {
 			q.end(round, readAnswer{}, err)

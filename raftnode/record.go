@@ -39,10 +39,28 @@ type Record struct {
 	Members []kv.Member
 	// Payload belongs to the creator of the replica; at most 64 KiB.
 	Payload []byte
+	// FirstLevel is set in a stored record that a release of kv.Level1 wrote.
+	FirstLevel bool
+
+	boltLog bool // that release could give a Durable replica a log file of its own
+}
+
+// FirstLevel reports whether a release of kv.Level1 wrote the record.
+func (r StoredRecord) FirstLevel() bool { return len(r.Data) > 0 && r.Data[0] == recordFormatFirst }
+
+// logKind returns the kind of replica whose log is kept where this one's is.
+func (r *Record) logKind() Kind {
+	if r.boltLog {
+		return InMemory
+	}
+	return r.Kind
 }
 
 const (
 	recordFormat       = 2
+	recordFormatFirst  = 1 // has one more byte after the kind:
+	firstSharedLog     = 1
+	firstBoltLog       = 2
 	recordPayloadMax   = 64 << 10
 	configurationMax   = 64 // members of one group
 	configurationBytes = 64 << 10
@@ -76,6 +94,12 @@ func (r *Record) validate(node kv.NodeID) error {
 // encode returns the stored form of everything except the id.
 func (r *Record) encode() []byte {
 	out := []byte{recordFormat, byte(r.Kind)}
+	if r.FirstLevel {
+		out = []byte{recordFormatFirst, byte(r.Kind), firstSharedLog}
+		if r.boltLog {
+			out[2] = firstBoltLog
+		}
+	}
 	out = appendMembers(out, r.Members)
 	return append(out, r.Payload...)
 }
@@ -83,10 +107,15 @@ func (r *Record) encode() []byte {
 // decodeRecord reads what encode wrote.
 func decodeRecord(id kv.ServerID, data []byte) (Record, error) {
 	in := wireReader{rest: data}
-	if format := in.byte(); in.failed || format != recordFormat {
+	format := in.byte()
+	if in.failed || format != recordFormat && format != recordFormatFirst {
 		return Record{}, kv.UnknownFormat("the record of replica "+id.String(), int(format), recordFormat)
 	}
-	r := Record{ID: id, Kind: Kind(in.byte()), Members: in.members()}
+	r := Record{ID: id, Kind: Kind(in.byte()), FirstLevel: format == recordFormatFirst}
+	if r.FirstLevel {
+		r.boltLog = in.byte() == firstBoltLog
+	}
+	r.Members = in.members()
 	r.Payload = append([]byte(nil), in.rest...)
 	if in.failed {
 		return Record{}, fmt.Errorf("record of %s: %d bytes do not decode", id, len(data))

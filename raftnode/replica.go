@@ -42,6 +42,10 @@ type Replica struct {
 	waiters  waiters
 	fresh    freshness
 	saves    saves
+	refusals refusals
+	pace     pace
+	repair   repair
+	doubt    doubt
 	supervisor
 	state
 }
@@ -77,8 +81,9 @@ type state struct {
 	// lastLeader is the last known leader, in both forms.
 	lastLeader atomic.Pointer[parsedID]
 
-	sinceSnapshot struct{ entries, bytes atomic.Int64 }
+	sinceSnapshot atomic.Int64 // entries that were applied
 	transfers     transfers
+	followers     followers
 
 	mu      sync.Mutex
 	closing bool
@@ -141,6 +146,9 @@ func (r *Replica) runInstance() {
 		return
 	}
 	inst, err := r.startInstance()
+	if r.awaitsState(err) {
+		return
+	}
 	if err != nil {
 		r.fail(replicaFailed, err)
 		return
@@ -258,7 +266,10 @@ type parsedID struct {
 // Leader returns the node that leads the shard as far as this replica knows.
 func (r *Replica) Leader() (kv.NodeID, bool) {
 	id, ok := r.leader()
-	return id.Node, ok
+	if !ok || r.aside() {
+		return 0, false
+	}
+	return id.Node, true
 }
 
 // leading reports whether this replica leads, and in which term.
@@ -421,48 +432,6 @@ func (r *Replica) members() []kv.Member {
 	}
 	r.config.Store(&configView{of: &servers[0], count: len(servers), members: members})
 	return members
-}
-
-// Status returns the replica's view of itself and its shard.
-func (r *Replica) Status() kv.ReplicaStatus {
-	s := kv.ReplicaStatus{
-		ID:           r.id,
-		Role:         kv.RoleStopped,
-		Members:      append([]kv.Member(nil), r.members()...),
-		AppliedIndex: r.machine.Applied().Index,
-		Received:     r.received.Load(),
-	}
-	if cause := r.failure.Load(); cause != nil && !r.gone() {
-		s.Failure = (*cause).Error()
-	}
-	s.Problem = r.problem()
-	inst := r.inst.Load()
-	if inst == nil {
-		return s
-	}
-	s.Term = inst.raft.CurrentTerm()
-	s.LastIndex = inst.raft.LastIndex()
-	s.CommitIndex = inst.raft.CommitIndex()
-	if s.Leader, _ = r.Leader(); s.Leader == 0 {
-		if end, err := r.positionAt(s.LastIndex); err == nil {
-			s.LastTerm = end.term
-		}
-	}
-	switch inst.raft.State() {
-	case raft.Leader:
-		s.Role = kv.RoleLeader
-		_, _, s.LeaderReady = r.ready()
-	case raft.Candidate:
-		s.Role = kv.RoleCandidate
-	case raft.Follower:
-		s.Role = kv.RoleLearner
-		for _, m := range s.Members {
-			if m.ID == r.id && m.Voter {
-				s.Role = kv.RoleFollower
-			}
-		}
-	}
-	return s
 }
 
 // close stops the replica and waits for all of it until ctx ends. After an error, it may be

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 	"time"
@@ -26,6 +27,14 @@ func (s *saves) due(now time.Time) bool {
 	return !now.Before(s.next)
 }
 
+// abandoned reports whether the last attempt failed and none has followed for long. That happens if
+// there was no room for the leader's snapshot, and the replica then caught up from a log.
+func (s *saves) abandoned(now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.err != nil && now.Sub(s.next) > 5*saveRetry
+}
+
 // problem returns that the state is not on disk, nil if it is.
 func (s *saves) problem() *kv.Problem {
 	s.mu.Lock()
@@ -41,13 +50,16 @@ func (s *saves) problem() *kv.Problem {
 // problem returns what is wrong with a replica that runs nevertheless, nil for nothing.
 func (r *Replica) problem() *kv.Problem {
 	p := r.saves.problem()
+	if behind := r.refusals.problem(); behind != nil {
+		p = behind
+	}
 	if stuck := r.proposer.queue.problem(); stuck != nil {
 		p = stuck
 	}
 	if c := r.cut.Load(); c != nil {
 		p = c.problem()
 	}
-	if p != nil {
+	if p = cmp.Or(r.damageProblem(), r.doubtProblem(), p); p != nil {
 		p.Node, p.Shard = r.id.Node, r.id.Shard
 	}
 	return p
@@ -77,14 +89,6 @@ func (r *Replica) saved(a kv.Applied, err error) {
 	case err == nil && failedBefore:
 		r.log.Info("the state is on disk again", "index", a.Index)
 	}
-}
-
-// room returns an error if the disk is too full to accept more from a leader.
-func (r *Replica) room() error {
-	if r.host.opts.Room == nil || r.id.Shard == kv.MetaShard {
-		return nil
-	}
-	return r.host.opts.Room()
 }
 
 // saveInstalled writes a state to disk that has just replaced another. It repeats until

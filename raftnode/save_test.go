@@ -3,6 +3,7 @@ package raftnode
 import (
 	"fmt"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -72,6 +73,16 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 	})
 }
 
+// TestFailedSaveIsRepeated: the problem ends although nothing else needs the state on disk any more.
+func TestFailedSaveIsRepeated(t *testing.T) {
+	bubbleWith(t, 3, Durable, func(*Options) {}, func(c *testCluster) {
+		l := c.leader()
+		c.mustPut(l, "k", "v")
+		l.saved(kv.Applied{}, syscall.ENOSPC)
+		c.until("saved", time.Minute, func() bool { return problemOf(l) == "" })
+	})
+}
+
 // TestFollowersWithoutRoom: a leader whose followers refuse entries still leads, but answers no
 // write. It reports that.
 func TestFollowersWithoutRoom(t *testing.T) {
@@ -100,10 +111,4 @@ func TestFollowersWithoutRoom(t *testing.T) {
 			t.Fatalf("with room again, the leader reports %q", got)
 		}
 	})
-}
-
-func (s *snapshots) flushedIndex() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.flushed.Index
 }

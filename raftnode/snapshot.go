@@ -14,16 +14,10 @@ import (
 )
 
 const (
-	// trailingBytes bounds what a snapshot leaves in the log for followers that are
-	// a little behind; trailingEntriesMin entries are left even if they are larger.
-	trailingEntriesMin = 128
-	trailingBytes      = 32 << 20
-
-	// A snapshot that is being sent keeps the log from being cut, because the follower
-	// needs what follows it: until it has made no progress for sendingProtects, or
-	// so much was applied meanwhile that the disk counts for more.
-	sendingProtects      = 10 * time.Minute
-	sendingProtectsBytes = 1 << 30
+	// A snapshot that is being sent keeps the log from being cut, because the follower needs what
+	// follows it: until it has made no progress for sendingProtects, or the node's logs have
+	// exhausted their budget.
+	sendingProtects = 10 * time.Minute
 
 	// snapshotID names the one snapshot that there ever is: the state itself.
 	snapshotID = "state"
@@ -137,17 +131,24 @@ func (i *imageStream) Close() error {
 
 // protected reports whether a snapshot is being sent that needs the log.
 func (s *snapshots) protected(now time.Time) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.r.sinceSnapshot.bytes.Load() >= sendingProtectsBytes {
+	if s.r.record.Kind == Durable && s.r.host.logs.exhausted() {
 		return false
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, progress := range s.sending {
 		if now.Sub(progress) < sendingProtects {
 			return true
 		}
 	}
 	return false
+}
+
+// flushedIndex returns the index up to which the state is known to be on disk.
+func (s *snapshots) flushedIndex() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.flushed.Index
 }
 
 // flushedTo notes that the state is on disk at least up to an applied record.
@@ -173,18 +174,20 @@ func (noSink) Cancel() error             { return nil }
 func (noSink) ID() string                { return snapshotID }
 
 // begin is called between two applies. What Persist makes durable includes
-// everything applied before this call, so the library may cut the log up to here
+// everything applied before this call, so the log may be cut up to here
 // (R10).
 func (s *snapshots) begin() (raft.FSMSnapshot, error) {
 	if cause := s.r.failure.Load(); cause != nil {
 		return nil, *cause // the library counts entries as applied that were not, and would cut them off
 	}
+	if s.r.repair.halted.Load() {
+		return nil, errors.New("the state is damaged and is being replaced")
+	}
 	if s.protected(time.Now()) {
 		return nil, errSending
 	}
 	p := &persisted{s: s, applied: s.r.machine.Applied(), start: time.Now()}
-	p.entries = s.r.sinceSnapshot.entries.Swap(0)
-	p.bytes = s.r.sinceSnapshot.bytes.Swap(0)
+	p.entries = s.r.sinceSnapshot.Swap(0)
 	if s.r.record.Kind == Durable {
 		return p, nil
 	}
@@ -203,11 +206,11 @@ type persisted struct {
 	image   Image // of machines in memory
 	start   time.Time
 
-	entries, bytes int64 // applied since the last snapshot
+	entries int64 // applied since the last snapshot
 }
 
 // Persist puts the state on disk: a durable machine flushes itself, one in memory
-// is written to a file. After an error the library keeps the log, and the host tries
+// is written to a file. After an error the log is kept, and the host tries
 // again (R15).
 func (p *persisted) Persist(raft.SnapshotSink) error {
 	var err error
@@ -222,8 +225,7 @@ func (p *persisted) Persist(raft.SnapshotSink) error {
 	}
 	p.s.r.saved(p.applied, err)
 	if err != nil {
-		p.s.r.sinceSnapshot.entries.Add(p.entries)
-		p.s.r.sinceSnapshot.bytes.Add(p.bytes)
+		p.s.r.sinceSnapshot.Add(p.entries)
 		return fmt.Errorf("write the state to disk: %w", err)
 	}
 	return nil
@@ -234,14 +236,4 @@ func (p *persisted) Release() {
 	if p.image != nil {
 		_ = p.image.Close() // nothing depends on it
 	}
-}
-
-// trailing returns how many entries to leave in the log, at most limit, given the mean size of
-// recently applied ones. It is never zero (hashicorp/raft #86).
-func trailing(entries, bytes, limit int64) uint64 {
-	mean := int64(1)
-	if entries > 0 {
-		mean = max(bytes/entries, 1)
-	}
-	return uint64(min(max(trailingBytes/mean, trailingEntriesMin), limit))
 }

@@ -69,7 +69,7 @@ func (r *Replica) receiveChunk(c *chunk, reply func(chunkAnswer, error)) {
 	case c.term < term:
 		reply(chunkAnswer{status: chunkStale, term: term}, nil)
 		return
-	case r.machine.Applied().Index >= c.index && !r.installing.Load():
+	case !r.needs(c.index) && !r.installing.Load():
 		// This also answers a sender that did not hear of its success. The state is committed
 		// up to its applied index, whichever node sent it (protocols.md rule 4: old snapshots
 		// are refused).
@@ -78,7 +78,7 @@ func (r *Replica) receiveChunk(c *chunk, reply func(chunkAnswer, error)) {
 	}
 	var err error
 	if c.offset == 0 {
-		err = r.room()
+		err = r.roomForSnapshot()
 	}
 	if err == nil {
 		err = r.stageChunk(stageCall{c: c, reply: reply})
@@ -291,7 +291,7 @@ func (r *Replica) install(staged Staged) error {
 		return r.errStopped()
 	}
 	index := staged.Applied().Index
-	if r.machine.Applied().Index >= index {
+	if !r.needs(index) {
 		return nil
 	}
 	if err := r.stopInstance(installStop); err != nil {
@@ -299,11 +299,12 @@ func (r *Replica) install(staged Staged) error {
 		return err
 	}
 	// Applies that were on their way have ended with Raft.
-	if r.machine.Applied().Index < index {
+	if r.needs(index) {
 		if err := r.restore(staged); err != nil {
 			r.runInstance()
 			return err
 		}
+		r.repair.fetched = true
 	}
 	r.runInstance()
 	return nil
@@ -312,6 +313,9 @@ func (r *Replica) install(staged Staged) error {
 func (r *Replica) restore(staged Staged) error {
 	r.installing.Store(true)
 	defer r.installing.Store(false)
+	if r.record.Kind == InMemory && staged.Applied().Index == r.machine.Applied().Index {
+		return nil // it had lost only its log, and its state is the leader's
+	}
 	if err := staged.Install(); err != nil {
 		return fmt.Errorf("replica %s: restore: %w", r.id, err)
 	}

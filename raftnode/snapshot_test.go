@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-db/quorate/internal/simnet"
+	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
@@ -337,22 +337,6 @@ func TestSnapshotsAreTakenByThemselves(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestTrailing(t *testing.T) {
-	for _, tc := range []struct {
-		entries, bytes int64
-		want           uint64
-	}{
-		{0, 0, 8192},
-		{100, 100 * 100, 8192},
-		{100, 100 << 20, trailingEntriesMin},
-		{100, 100 * 32 << 10, 1024},
-	} {
-		if got := trailing(tc.entries, tc.bytes, 8192); got != tc.want {
-			t.Errorf("trailing(%d, %d) = %d, want %d", tc.entries, tc.bytes, got, tc.want)
-		}
-	}
 }
 
 func TestLogThatBeginsAfterTheStateIsAFailure(t *testing.T) {

@@ -23,11 +23,14 @@ func (r *Replica) stalled(begin bool) {
 	if !begin {
 		r.log.Warn("a write to the Raft log has returned after its deadline")
 		r.mute.Add(-1)
+		r.store.sideline.stalls.Add(-1)
 		return
 	}
 	r.log.Warn("a write to the Raft log has passed its deadline; giving up leadership until it returns",
 		"deadline", r.host.opts.Timing.WriteDeadline)
 	r.mute.Add(1)
+	r.store.sideline.stalls.Add(1)
+	r.dismiss()
 	r.passOn()
 }
 

@@ -36,10 +36,11 @@ func TestStalledLeaderIsReplaced(t *testing.T) {
 			if took := time.Since(start); took > 10*time.Second {
 				t.Fatalf("writes continued only after %s", took)
 			}
-			release()
-			if err := <-stuck; kv.OutcomeOf(err) == kv.OutcomeNotApplied {
-				t.Fatalf("the stuck write was logged, got %v", err)
+			if err := <-stuck; kv.OutcomeOf(err) != kv.OutcomeUnknown || time.Since(start) > 5*time.Second {
+				t.Fatalf("the stuck write was logged, got %v after %s", err, time.Since(start))
 			}
+			pause(l.host.opts.Timing.WriteDeadline)
+			release()
 			c.converged()
 			for id := range c.nodes {
 				if n := c.replica(id).mute.Load(); n != 0 {

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"math"
 	"sync"
 	"time"
 
@@ -16,6 +17,8 @@ const (
 	// until then questions gather.
 	termsInFlightMax = 4
 	termsLate        = 10 * time.Millisecond
+	// termsInFlightDistant replaces both for a distant peer, where gathering costs a round trip.
+	termsInFlightDistant = 64
 )
 
 // terms asks peers for the terms of their replicas: step 3 of the read index (R7).
@@ -32,6 +35,7 @@ type termsPeer struct {
 	pending  []termsAsk
 	inFlight int
 	lastSent time.Time
+	distant  bool
 }
 
 type termsAsk struct {
@@ -44,6 +48,7 @@ type termsAsk struct {
 type termsAnswer struct {
 	known               bool
 	term, last, applied uint64
+	disk                time.Duration // how long a log write takes on its node; 0 = not known
 }
 
 // ask calls done exactly once, maybe before it returns.
@@ -54,6 +59,7 @@ func (t *terms) ask(of kv.ServerID, done func(termsAnswer)) {
 		p = &termsPeer{}
 		t.peers[of.Node] = p
 	}
+	p.distant = roundTrip(t.mesh, of.Node) >= nearby
 	p.pending = append(p.pending, termsAsk{of, done})
 	batch := p.nextLocked(time.Now())
 	t.mu.Unlock()
@@ -63,6 +69,9 @@ func (t *terms) ask(of kv.ServerID, done func(termsAnswer)) {
 // nextLocked returns what to send now, nil for nothing.
 func (p *termsPeer) nextLocked(now time.Time) []termsAsk {
 	crowded := p.inFlight > 0 && (p.inFlight >= termsInFlightMax || now.Sub(p.lastSent) < termsLate)
+	if p.distant {
+		crowded = p.inFlight >= termsInFlightDistant
+	}
 	if len(p.pending) == 0 || crowded {
 		return nil
 	}
@@ -82,7 +91,7 @@ func (t *terms) send(to kv.NodeID, p *termsPeer, batch []termsAsk) {
 	for _, a := range batch {
 		req = appendUvarint(appendUvarint(req, uint64(a.of.Shard)), a.of.Incarnation)
 	}
-	t.mesh.Send(to, peer.MethodTerms, req, time.Now().Add(t.timeout), func(resp []byte, err error) {
+	t.mesh.Send(to, peer.MethodTerms, req, time.Now().Add(t.timeout+allowance(t.mesh, to)), func(resp []byte, err error) {
 		answers := make([]termsAnswer, len(batch))
 		if err == nil {
 			decodeTerms(resp, answers)
@@ -112,6 +121,12 @@ func decodeTerms(resp []byte, answers []termsAnswer) {
 		}
 		answers[i] = a
 	}
+	// Older releases neither send nor read the rest.
+	if disk := time.Duration(min(in.uvarint(), math.MaxUint32)) * time.Microsecond; !in.failed {
+		for i := range answers {
+			answers[i].disk = disk
+		}
+	}
 }
 
 // handleTerms answers at once: it only reads memory. A term is stored before it becomes visible
@@ -134,7 +149,8 @@ func (h *Host) handleTerms(_ kv.NodeID, req []byte, reply func([]byte, error)) {
 		reply(nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "%w", err))
 		return
 	}
-	reply(out, nil)
+	disk, _ := h.disk.latency()
+	reply(appendUvarint(out, uint64(disk.Microseconds())), nil)
 }
 
 func (h *Host) termsOf(id kv.ServerID) termsAnswer {

@@ -125,7 +125,9 @@ func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, m *raf
 	}
 	req := t.encodeAppend(e, m)
 	send := t.call
-	if isHeartbeat(m) {
+	// The library asks for a heartbeat only after the answer to the last. If that is late already,
+	// holding it back could let the follower time out.
+	if isHeartbeat(m) && roundTrip(t.mesh, e.to.Node) < t.timing.Heartbeat/5 {
 		send = t.callSoon
 	}
 	data, err := send(peer.MethodAppendEntries, e.to, req, t.appendTimeout(m, len(req)))
@@ -142,6 +144,9 @@ func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, m *raf
 // this leader that is not on disk yet, and one beyond the entries that the message proves to be the same
 // on both sides: the follower may have others there, and would apply them.
 func (t *transport) encodeAppend(e envelope, m *raft.AppendEntriesRequest) []byte {
+	if !isHeartbeat(m) {
+		t.r.followers.note(e.to, m.PrevLogEntry, len(m.Entries) == 0)
+	}
 	m.LeaderCommitIndex = min(t.r.store.own.durable(m.LeaderCommitIndex), m.PrevLogEntry+uint64(len(m.Entries)))
 	return encodeAppend(e, m)
 }
@@ -162,7 +167,7 @@ func (t *transport) awaitAnswer(e envelope, term uint64) {
 		if !t.pause(wait) || !t.leads(term) {
 			return
 		}
-		if _, err := t.call(peer.MethodAppendEntries, e.to, beat, t.timing.Heartbeat/4); err == nil {
+		if _, err := t.call(peer.MethodAppendEntries, e.to, beat, t.timing.Heartbeat/4+allowance(t.mesh, e.to.Node)); err == nil {
 			return
 		}
 	}
@@ -206,7 +211,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, m *ra
 // "unexpected command" as granted, and a peer must not be able to cause that.
 func (t *transport) ask(m peer.Method, id raft.ServerID, b ballot) (term uint64, granted bool, err error) {
 	e, err := t.envelope(id)
-	if err = errors.Join(err, t.r.whole()); err != nil {
+	if err = errors.Join(err, t.r.mayElect(e.to.Node, position{})); err != nil {
 		return 0, false, err
 	}
 	data, err := t.call(m, e.to, encodeBallot(e, b), t.timing.Election)
@@ -236,6 +241,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, m *r
 	if err != nil {
 		return err
 	}
+	t.r.followers.note(e.to, m.LastLogIndex, true)
 	*resp = *out
 	return nil
 }

@@ -15,12 +15,18 @@ import (
 // attempt revealed the right node.
 const quickMax = 3
 
+// largeBytes is the size from which a few writes can fill a queue without overloading the shard. The
+// node that took them from its clients bounds their sum.
+const largeBytes = 64 << 10
+
 // attempts holds the state of one request, or of one shard's part of it, across its attempts:
 // whether one may have been applied, and which node to ask next. One goroutine uses it. Only r
 // and op must be set.
 type attempts struct {
 	r  *Router
 	op Op
+	// large is set for a write of more than largeBytes. It waits its turn at a full queue.
+	large bool
 
 	// doubt means that an attempt of a write may have been applied, or that the latest attempt
 	// of a read had no answer.
@@ -40,6 +46,7 @@ type attempts struct {
 	turn      int                   // rotates over the voters
 	newLeader bool                  // the latest attempt ended early because another node leads
 
+	sent       time.Time // when the latest attempt at another node began
 	silent     kv.NodeID // the latest node that did not answer
 	avoidUntil time.Time // until then, silent is asked only if there is no other node
 }
@@ -117,6 +124,7 @@ func (a *attempts) nextVoter(d *kvpb.ShardDescriptor) kv.NodeID {
 // forward makes an attempt at another node, and ends it early if the shard turns out to have a
 // new leader.
 func (a *attempts) forward(ctx context.Context, d *kvpb.ShardDescriptor, node kv.NodeID, attempt func(context.Context) error) error {
+	a.sent = time.Now()
 	p := a.r.pollLeader(ctx, d, node)
 	err := attempt(p.ctx)
 	a.newLeader = p.stop() && err != nil
@@ -136,7 +144,11 @@ func (a *attempts) again(ctx context.Context, cause error) error {
 		return a.failure(ctx, e)
 	}
 	now := time.Now()
-	if a.tries == 0 {
+	queued := a.large && e.Code == kv.CodeOverloaded
+	if queued { // the node is the right one
+		a.hint, a.asked = a.asked, 0
+	}
+	if a.tries == 0 || queued {
 		a.first = now
 	}
 	a.tries++
@@ -148,6 +160,9 @@ func (a *attempts) again(ctx context.Context, cause error) error {
 		a.r.resolveSoon(lock)
 	}
 	delay := a.delay(e)
+	if queued { // each attempt copies the command
+		delay += rand.N(2 * a.r.timing.BackoffMax)
+	}
 	if deadline, ok := ctx.Deadline(); ok && a.tooLate(deadline.Sub(now)-delay, delay) {
 		return a.failure(ctx, e)
 	}
@@ -182,7 +197,11 @@ func (a *attempts) note(cause error) *kv.Error {
 			a.slow++
 		}
 		if a.asked != a.r.self {
-			a.silent, a.avoidUntil = a.asked, time.Now().Add(a.r.timing.Attempt)
+			avoid := a.r.timing.Attempt
+			if time.Since(a.sent) < avoid {
+				avoid /= 4 // its connection broke, or there is a new way to it
+			}
+			a.silent, a.avoidUntil = a.asked, time.Now().Add(avoid)
 		}
 	}
 	switch {
@@ -211,14 +230,14 @@ func certain(e *kv.Error) bool {
 
 // worthwhile reports whether another attempt may succeed. An overload is returned to the
 // client, which causes it. But while a write is in doubt, the router retries to learn the
-// outcome.
+// outcome, and so it does for a large write.
 func (a *attempts) worthwhile(e *kv.Error) bool {
 	switch e.Code {
 	case kv.CodeNotLeader, kv.CodeNoReplica, kv.CodeWrongShard, kv.CodeUnavailable,
 		kv.CodeDraining, kv.CodeOutcomeUnknown, kv.CodeTimeout:
 		return true
 	case kv.CodeOverloaded:
-		return a.op == OpWrite && a.doubt
+		return a.op == OpWrite && (a.doubt || a.large)
 	default:
 		return false
 	}

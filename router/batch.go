@@ -96,8 +96,8 @@ func (r *Router) checkBatch(txns []*kvpb.Txn, out []kv.BatchResult) []int {
 		switch {
 		case len(txns) > kv.OpsMax:
 			out[i].Err = kv.Errorf(kv.CodeTooLarge, kv.OutcomeNotApplied, "%d operations; the limit is %d", len(txns), kv.OpsMax)
-		case out[i].Err == nil && isRecent(txn) && !r.transactions():
-			out[i].Err = errRecent
+		case out[i].Err == nil && kv.Level(formatOf(txn)) > r.level():
+			out[i].Err = r.errLevel(formatOf(txn))
 		case out[i].Err == nil:
 			pending = append(pending, i)
 		}

@@ -154,7 +154,7 @@ func (n *node) leaderLocked(s *shard) kv.NodeID {
 
 func (n *node) Propose(ctx context.Context, id kv.ShardID, data []byte, versions uint32) ([]byte, error) {
 	cmd := &kvpb.Command{}
-	if n.c.transactions.Load() && proto.Unmarshal(data, cmd) == nil && slices.ContainsFunc(cmd.Txns, isRecent) {
+	if n.c.transactions.Load() && proto.Unmarshal(data, cmd) == nil && formatOf(cmd.Txns...) > kv.EntryFormatPlain {
 		n.c.tb.Errorf("this command needs the entry format of ProposeAfter: %v", cmd)
 	}
 	return n.proposeAbove(ctx, id, data, versions, 0)

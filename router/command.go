@@ -20,6 +20,7 @@ import (
 const (
 	fieldCommandRequest    protowire.Number = 2
 	fieldCommandGeneration protowire.Number = 7
+	fieldCommandCountLive  protowire.Number = 12
 	fieldIDHi              protowire.Number = 1
 	fieldIDLo              protowire.Number = 2
 	fieldIDIssuedMs        protowire.Number = 3
@@ -45,10 +46,13 @@ type command struct {
 	data       []byte    // body, request id, generation; nil before the first attempt
 	id         requestID // zero: none is sent
 	versions   uint32
-	after      *uint64 // see proposal
-	impatient  bool    // fail at a lock instead of waiting for it
-	spread     bool    // a transaction names several keys, so attempts name the shard's generation
-	generation uint64  // the generation in data
+	format     uint32     // of the log entries that may hold it
+	after      kv.Version // see proposal
+	locksRange bool       // a step that locks the range of a condition
+	countsLive bool       // body has kvpb.Command.CountLive
+	impatient  bool       // fail at a lock instead of waiting for it
+	spread     bool       // a transaction names several keys, so attempts name the shard's generation
+	generation uint64     // the generation in data
 }
 
 // identify returns the id of a request: the caller's, or a new one. A caller's id without a
@@ -64,20 +68,6 @@ func (r *Router) identify(given *kvpb.RequestID, txns []*kvpb.Txn) requestID {
 	return id
 }
 
-// isRecent reports whether only log entries of kv.EntryFormatTransactions may have a transaction: it
-// has conditions on quantities or ranges, or fences, touches keys, or deletes a whole range.
-func isRecent(txn *kvpb.Txn) bool {
-	recent := func(g *kvpb.Guard) bool { return g.Kind >= kvpb.GuardKind_GUARD_AT_LEAST || g.Fence }
-	recentOp := func(op *kvpb.Op) bool {
-		return op.Kind == kvpb.OpKind_OP_TOUCH || op.Kind == kvpb.OpKind_OP_DELETE_RANGE && op.Limit == 0
-	}
-	return slices.ContainsFunc(txn.Guards, recent) || slices.ContainsFunc(txn.Then, recentOp) || slices.ContainsFunc(txn.Otherwise, recentOp)
-}
-
-// errRecent refuses such a transaction as long as a node of the cluster cannot apply it.
-var errRecent = kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied,
-	"a node of this cluster runs a release without touch, fences, at_least, at_most, unchanged_since and atomic range deletes: upgrade all nodes")
-
 // newCommand encodes transactions under an id. If they are a part of a request, ordinals are
 // their numbers in it.
 func newCommand(txns []*kvpb.Txn, id requestID, ordinals []uint32) (*command, error) {
@@ -89,8 +79,8 @@ func newCommand(txns []*kvpb.Txn, id requestID, ordinals []uint32) (*command, er
 		txns: txns, keys: extentOf(txns...), body: body, versions: uint32(len(txns)), id: id,
 		spread: slices.ContainsFunc(txns, func(txn *kvpb.Txn) bool { return extentOf(txn).severalKeys() }),
 	}
-	if id.waits || slices.ContainsFunc(txns, isRecent) {
-		c.after = new(uint64)
+	if c.format = formatOf(txns...); id.waits {
+		c.format = max(c.format, kv.EntryFormatTransactions)
 	}
 	return c, nil
 }
@@ -101,8 +91,7 @@ func newStep(kind kvpb.CommandKind, attempt *kvpb.Attempt, after kv.Version) (*c
 	if err != nil {
 		return nil, err
 	}
-	above := uint64(after)
-	return &command{keys: extentOfKeys(attempt.Keys), body: body, versions: 1, after: &above}, nil
+	return &command{keys: extentOfKeys(attempt.Keys), body: body, versions: 1, format: kv.EntryFormatTransactions, after: after}, nil
 }
 
 // newDecision encodes the command that commits a transaction over several shards. own are its keys
@@ -113,8 +102,7 @@ func newDecision(txn *kvpb.Txn, own []*kvpb.LockedKey, id requestID, attempt *kv
 	if err != nil {
 		return nil, err
 	}
-	above := uint64(after)
-	return &command{txns: txns, keys: extentOfKeys(own), body: body, id: id, versions: 1, after: &above}, nil
+	return &command{txns: txns, keys: extentOfKeys(own), body: body, id: id, versions: 1, format: max(kv.EntryFormatTransactions, formatOf(txn)), after: after}, nil
 }
 
 // encodeBody encodes a command and leaves room for its request id and generation.

@@ -105,7 +105,7 @@ func keysToLock(txn *kvpb.Txn, parts func(kv.Span) []kv.Span) []*kvpb.LockedKey 
 		}
 		return k
 	}
-	for _, g := range txn.Guards {
+	for g := range kv.GuardsOf(txn) {
 		if g.Kind == kvpb.GuardKind_GUARD_UNCHANGED {
 			for _, part := range parts(kv.Span{Start: g.Key, End: g.EndKey}) {
 				use(part.Start).EndKey = part.End
@@ -115,7 +115,7 @@ func keysToLock(txn *kvpb.Txn, parts func(kv.Span) []kv.Span) []*kvpb.LockedKey 
 		k := use(g.Key)
 		k.Read = k.Read || g.Kind >= kvpb.GuardKind_GUARD_VALUE_EQ
 	}
-	for _, op := range slices.Concat(txn.Then, txn.Otherwise) {
+	for op := range kv.OpsOf(txn) {
 		if op.Kind == kvpb.OpKind_OP_DELETE_RANGE {
 			for _, part := range parts(kv.Span{Start: op.Key, End: op.EndKey}) {
 				k := use(part.Start)
@@ -171,7 +171,7 @@ func (x *crossTxn) unapplied(err error) error {
 	if x.doubt || !x.id.minted {
 		e.Outcome = kv.OutcomeUnknown
 		switch e.Code {
-		case kv.CodeInvalid, kv.CodeTooLarge, kv.CodeCorrupt, kv.CodeInternal:
+		case kv.CodeInvalid, kv.CodeTooLarge, kv.CodeCrossShardTxn, kv.CodeCorrupt, kv.CodeInternal:
 		default:
 			e.Detail = "the transaction was not decided in time: " + e.Error()
 			e.Code = kv.CodeOutcomeUnknown
@@ -230,13 +230,20 @@ func (a *crossAttempt) holds(k *kvpb.LockedKey) bool {
 
 // lockShard locks keys that lie in one shard.
 func (a *crossAttempt) lockShard(ctx context.Context, keys []*kvpb.LockedKey, wait bool) error {
+	// A leader whose disk is full accepts only steps that follow a version: their transaction has begun,
+	// and must end. Every version follows the first, so this exempts a transaction that adds no data.
+	var after kv.Version
+	if !kv.AddsData(a.txn) {
+		after = 1
+	}
 	c, err := newStep(kvpb.CommandKind_COMMAND_LOCK, &kvpb.Attempt{
 		Id: a.attempt.Id, Anchor: a.attempt.Anchor, Coordinator: a.attempt.Coordinator, Keys: keys,
-	}, 0)
+	}, after)
 	if err != nil {
 		return err
 	}
 	c.impatient = !wait
+	c.locksRange = slices.ContainsFunc(keys, func(k *kvpb.LockedKey) bool { return len(k.EndKey) > 0 && !k.All })
 	at := attempts{r: a.r, op: OpWrite}
 	result, served, err := a.r.write(ctx, &at, c)
 	if err != nil {

@@ -208,7 +208,7 @@ func TestQuantities(t *testing.T) {
 				t.Errorf("many: %v", err)
 			}
 			c.transactions.Store(false)
-			if _, err := buy(3, order); kv.CodeOf(err) != kv.CodeInvalid || kv.OutcomeOf(err) != kv.OutcomeNotApplied || !strings.Contains(err.Error(), "upgrade all nodes") {
+			if _, err := buy(3, order); kv.CodeOf(err) != kv.CodeUnavailable || kv.OutcomeOf(err) != kv.OutcomeNotApplied || !strings.Contains(err.Error(), "upgrade all nodes") {
 				t.Errorf("with a node of an older release: %v", err)
 			}
 			c.transactions.Store(true)

@@ -27,6 +27,10 @@ const (
 	// position would stay where a quiet shard has stopped, until later changes of a busy one are
 	// collected.
 	feedClose = time.Minute
+	// feedCloseMin is the same with a short history.
+	feedCloseMin = 5 * time.Second
+	// feedSilence is after what time without an answer a shard counts as not available.
+	feedSilence = tailWait + 3*tailCheck
 	// feedSourcesMax bounds the shards that the feeds of a node tail at the same time. Each is an
 	// open request, and another node reads only 4,096 of them.
 	feedSourcesMax = 4000
@@ -46,6 +50,7 @@ type feed struct {
 	ctx      context.Context
 	keysOnly bool
 	touches  bool
+	previous bool
 	bytes    int           // how much it asks for at once
 	watches  *atomic.Int64 // that share it; nil = one
 	at       kv.Version    // everything up to it was returned
@@ -55,6 +60,7 @@ type feed struct {
 	next     time.Time // no request before it
 	held     time.Time // since when changes wait for other shards; zero = there are none
 	closed   time.Time // when it last had all shards closed through the newest version
+	begun    bool      // every source has answered
 }
 
 // source is a part of the range. It lies in one shard, as far as the feed knows.
@@ -66,6 +72,8 @@ type source struct {
 	waiting    bool           // a request waits for the next change
 	closing    bool           // a request has the shard closed through a version
 	err        *kv.Error      // of the latest request
+	answered   bool           // a request has succeeded
+	silent     time.Time      // since when requests are unanswered; zero = there are none
 }
 
 // tailAnswer is the answer to a request of a source.
@@ -98,7 +106,8 @@ func (f *feed) run(use func(kv.Changes) bool) error {
 	beat := time.NewTicker(feedBeat)
 	defer beat.Stop()
 	for {
-		if out := f.take(); len(out.Changes) > 0 {
+		at := f.at
+		if out := f.take(); f.begins() && f.at > at || len(out.Changes) > 0 {
 			f.observeHeld()
 			if !use(out) {
 				return nil
@@ -111,8 +120,9 @@ func (f *feed) run(use func(kv.Changes) bool) error {
 			err = f.note(a)
 		case <-pause.C:
 		case <-beat.C:
-			f.r.watches.block(f.waiting())
-			if !use(kv.Changes{Through: f.at, Waiting: waitingFor(f.waiting())}) {
+			blocked := f.waiting()
+			f.r.watches.block(blocked)
+			if !use(kv.Changes{Through: f.at, Waiting: waitingFor(blocked)}) {
 				return nil
 			}
 		case <-f.ctx.Done():
@@ -125,6 +135,24 @@ func (f *feed) run(use func(kv.Changes) bool) error {
 			return err
 		}
 	}
+}
+
+// begins reports true once: when every source has answered. Their first requests do not wait for
+// changes, so that even a client that polls a quiet range briefly gets a current version.
+func (f *feed) begins() bool {
+	if f.begun || slices.ContainsFunc(f.sources, func(s *source) bool { return !s.answered }) {
+		return false
+	}
+	f.begun = true
+	return true
+}
+
+// closeEvery returns how often a feed closes all shards through the newest version.
+func (r *Router) closeEvery() time.Duration {
+	if r.watches.history == nil {
+		return feedClose
+	}
+	return min(max(r.watches.history()/10, feedCloseMin), feedClose)
 }
 
 // add adds sources for a range whose changes up to a version are known, one for each shard.
@@ -177,7 +205,7 @@ func (f *feed) ask() time.Duration {
 			target = max(target, kv.Version(s.changes[n-1].Item.Version))
 		}
 	}
-	if time.Since(f.closed) > feedClose {
+	if since := time.Since(f.closed); since > feedCloseMin && since > f.r.closeEvery() {
 		target, f.closed = newest, time.Now()
 	}
 	sent, share := 0, f.share()
@@ -210,14 +238,21 @@ func (f *feed) share() int {
 func (f *feed) call(s *source, through kv.Version) {
 	t := &kvpb.Tail{
 		Start: s.start, End: s.end, After: uint64(s.through), LimitBytes: uint32(f.share()),
-		KeysOnly: f.keysOnly, Touches: f.touches,
+		KeysOnly: f.keysOnly, Touches: f.touches, Previous: f.previous,
+	}
+	wait := time.Duration(0)
+	if s.answered {
+		wait = tailWait
+	}
+	if s.silent.IsZero() {
+		s.silent = time.Now()
 	}
 	f.calls.Go(func() {
 		a := tailAnswer{of: s, closing: through != 0}
 		ctx, cancel := context.WithTimeout(f.ctx, tailWait+kv.RequestTimeoutDefault)
 		defer cancel()
 		if !a.closing {
-			a.resp, a.err = f.r.tail(ctx, t, tailWait, 0)
+			a.resp, a.err = f.r.tail(ctx, t, wait, 0)
 		} else if a.resp, a.err = f.r.tailThrough(ctx, t, through); a.err == nil && len(a.resp.Changes) == 0 && a.resp.Through < uint64(through) {
 			if _, _, a.err = f.r.closeShard(ctx, s.start, through); a.err == nil {
 				a.resp, a.err = f.r.tail(ctx, t, 0, 0)
@@ -244,6 +279,10 @@ func (f *feed) note(a tailAnswer) error {
 			return nil
 		}
 		return s.err
+	}
+	s.answered, s.silent = true, time.Time{}
+	if s.waiting || s.closing {
+		s.silent = time.Now()
 	}
 	if !endsWithin(s.end, a.resp.Descriptor_) {
 		// The shard has split, or the map was behind.
@@ -275,12 +314,21 @@ func (f *feed) observeHeld() {
 	f.held = time.Time{}
 }
 
-// waiting returns the error of the shard that the feed waits for, nil if it advances.
+// waiting returns the error of a shard that does not answer, nil if all do. The feed may miss changes
+// in that shard, whichever source is furthest behind.
 func (f *feed) waiting() *kv.Error {
 	for _, s := range f.sources {
-		if s.err != nil && s.through == f.at {
-			return s.err
+		if s.err == nil && (s.silent.IsZero() || time.Since(s.silent) < feedSilence) {
+			continue
 		}
+		err := kv.Error{Code: kv.CodeTimeout}
+		if s.err != nil {
+			err = *s.err
+		}
+		if d, ok := f.r.shards.Lookup(s.start); ok && err.Shard == 0 {
+			err.Shard = kv.ShardID(d.Shard)
+		}
+		return &err
 	}
 	return nil
 }

@@ -11,11 +11,12 @@ import (
 // readFollower serves a linearizable read from this node's replica if that follows a leader. The
 // leader is only asked for an index, once for all reads that wait, which costs less than its answer
 // to each. readFollower reports false if the leader should serve the read.
-func (r *Router) readFollower(ctx context.Context, shard kv.ShardID, req *kvpb.ReadRequest) (*kvpb.ReadResponse, bool) {
+func (r *Router) readFollower(ctx context.Context, d *kvpb.ShardDescriptor, req *kvpb.ReadRequest) (*kvpb.ReadResponse, bool) {
+	shard := kv.ShardID(d.Shard)
 	if leader, known := r.local.Leader(shard); !known || leader == r.self || r.leaders.lagging.has(shard) {
 		return nil, false
 	}
-	wait := r.timing.LeaderPoll
+	wait := r.timing.LeaderPoll + 3*r.farthest(d) // the round under way, this read's, and the leader's
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/4) // leave time for the leader
 	}

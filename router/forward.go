@@ -31,9 +31,14 @@ func timeLeft(ctx context.Context) uint64 {
 func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.ShardID, p proposal, bound time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
-	req, err := proto.Marshal(&routerpb.ForwardPropose{
-		Shard: uint64(shard), TimeoutUs: timeLeft(ctx), Versions: p.versions, After: p.after, Command: p.data,
-	})
+	msg := &routerpb.ForwardPropose{Shard: uint64(shard), TimeoutUs: timeLeft(ctx), Versions: p.versions, Command: p.data}
+	if p.format >= kv.EntryFormatTransactions {
+		msg.After = proto.Uint64(uint64(p.after))
+	}
+	if p.format > kv.EntryFormatTransactions {
+		msg.Format = p.format
+	}
+	req, err := proto.Marshal(msg)
 	if err != nil {
 		return nil, kv.Errorf(kv.CodeInternal, kv.OutcomeNotApplied, "encode a command to forward: %w", err)
 	}
@@ -105,7 +110,11 @@ func (r *Router) servePropose(ctx context.Context, req []byte) ([]byte, error) {
 	}
 	ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
 	defer cancel()
-	return r.proposeHere(ctx, shard, proposal{msg.Command, msg.Versions, msg.After})
+	p := proposal{msg.Command, msg.Versions, msg.Format, kv.Version(msg.GetAfter())}
+	if msg.After != nil {
+		p.format = max(p.format, kv.EntryFormatTransactions)
+	}
+	return r.proposeHere(ctx, shard, p)
 }
 
 func (r *Router) serveRead(ctx context.Context, req []byte) ([]byte, error) {

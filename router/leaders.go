@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
@@ -17,6 +18,8 @@ type leaderCache struct {
 	nodes map[kv.ShardID]kv.NodeID
 
 	lagging set[kv.ShardID] // the replica here lags, so the leader serves all linearizable reads
+
+	aheadPaused atomic.Int32 // slow pages that will not read ahead; see aheadPause
 }
 
 func (c *leaderCache) get(shard kv.ShardID) kv.NodeID {

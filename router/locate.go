@@ -94,7 +94,7 @@ func (r *Router) seekAbsorber(ctx context.Context, gone *kvpb.ShardDescriptor) {
 
 // owns reports whether key lies in the descriptor's range.
 func owns(d *kvpb.ShardDescriptor, key []byte) bool {
-	return string(d.Start) <= string(key) && (len(d.End) == 0 || string(key) < string(d.End))
+	return kv.ShardSpan(d).Contains(key)
 }
 
 // extent is the smallest range that holds all keys that some transactions name.
@@ -105,13 +105,11 @@ type extent struct {
 
 func extentOf(txns ...*kvpb.Txn) (e extent) {
 	for _, txn := range txns {
-		for _, g := range txn.Guards {
+		for g := range kv.GuardsOf(txn) {
 			e.add(g.Key, g.EndKey)
 		}
-		for _, ops := range [2][]*kvpb.Op{txn.Then, txn.Otherwise} {
-			for _, op := range ops {
-				e.add(op.Key, op.EndKey)
-			}
+		for op := range kv.OpsOf(txn) {
+			e.add(op.Key, op.EndKey)
 		}
 	}
 	return e

@@ -3,6 +3,8 @@ package router
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -106,6 +108,19 @@ func TestWriteOutcomes(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A few large writes fill the queue to a leader. They wait their turn, also for longer than Patience.
+func TestLargeWriteWaitsAtAFullQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cl := newCluster(t, 1)
+		cl.runScript(append(slices.Repeat([]error{failing(kv.CodeOverloaded, kv.OutcomeNotApplied)}, 100), nil))
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		if _, err := cl.router(1).Txn(ctx, put("k", strings.Repeat("v", largeBytes)), nil); err != nil {
+			t.Fatal(describe(err))
+		}
+	})
 }
 
 // runScript has the attempts at proposing meet the lines in turn.

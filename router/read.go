@@ -18,6 +18,9 @@ import (
 func (r *Router) readOnce(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error) {
 	if opts.Consistency == kv.Stale {
 		resp, served, err := r.readStale(ctx, a, d, req, opts)
+		if err == nil {
+			resp, served = r.withoutOverdue(ctx, d, req, resp, served)
+		}
 		if err == nil || !fallsBack(a, r, err) {
 			return resp, served, err
 		}
@@ -71,7 +74,7 @@ func (r *Router) readLatest(ctx context.Context, a *attempts, d *kvpb.ShardDescr
 	shard := kv.ShardID(d.Shard)
 	a.desc = d
 	if a.tries == 0 {
-		if resp, ok := r.readFollower(ctx, shard, req); ok {
+		if resp, ok := r.readFollower(ctx, d, req); ok {
 			return resp, r.self, nil
 		}
 	}
@@ -104,13 +107,20 @@ func (r *Router) readHere(ctx context.Context, shard kv.ShardID, req *kvpb.ReadR
 	if err := r.local.ReadIndex(ctx, shard); err != nil {
 		return nil, err
 	}
+	if r.expirer != nil {
+		return r.expirer.Read(ctx, shard, req)
+	}
 	return r.local.Read(shard, req)
 }
 
 // settle has an idle shard apply an empty transaction, so that its last version rises to the
 // present, and above after (see proposal). The state as of earlier versions is then final.
 func (r *Router) settle(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, after *uint64) error {
-	_, _, err := r.propose(ctx, a, d, proposal{data: emptyCommand(), versions: 1, after: after})
+	p := proposal{data: emptyCommand(), versions: 1}
+	if after != nil {
+		p.format, p.after = kv.EntryFormatTransactions, kv.Version(*after)
+	}
+	_, _, err := r.propose(ctx, a, d, p)
 	return err
 }
 
@@ -126,7 +136,7 @@ func emptyCommand() []byte {
 // errVersionAhead marks the error of a stale read whose MinVersion no replica has reached.
 var errVersionAhead = &kv.Error{Code: kv.CodeUnavailable, Detail: "no replica has reached the version yet"}
 
-// readStale asks the replicas of d in turn, this node's own first, and returns the first
+// readStale asks the replicas of d from this node's own to the farthest, and returns the first
 // suitable answer.
 func (r *Router) readStale(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error) {
 	shard := kv.ShardID(d.Shard)
@@ -134,7 +144,7 @@ func (r *Router) readStale(ctx context.Context, a *attempts, d *kvpb.ShardDescri
 	req.ThroughLocks = req.MinVersion == 0 && opts.MaxStaleness == 0
 	// With a bound, the replica may have to ask its leader. The short timeout leaves time for
 	// the other replicas if only this node cannot reach the leader.
-	here, cancel := context.WithTimeout(ctx, a.timeout()/8)
+	here, cancel := context.WithTimeout(ctx, a.timeout()/8+2*r.farthest(d))
 	resp, err := r.readStaleHere(here, shard, req, opts.MaxStaleness)
 	cancel()
 	if done, err := r.staleAnswer(d, resp, err); done {
@@ -143,7 +153,7 @@ func (r *Router) readStale(ctx context.Context, a *attempts, d *kvpb.ShardDescri
 	ahead := err == nil && resp.Status == kvpb.Status_STATUS_NOT_READY
 	last := asErrorOf(err, shard, resp)
 	staleness := uint64((opts.MaxStaleness + time.Microsecond - 1) / time.Microsecond) // rounded up, because zero means no bound
-	for rep := range r.remoteReplicas(d) {
+	for _, rep := range r.nearestFirst(d) {
 		node := kv.NodeID(rep.Node)
 		msg := &routerpb.ForwardRead{Shard: d.Shard, MaxStalenessUs: staleness, Request: req}
 		resp, err := r.forwardRead(ctx, node, msg, a.timeout()/2)
@@ -223,6 +233,8 @@ func checkRead(opts kv.ReadOptions) error {
 		return kv.Errorf(kv.CodeInvalid, kv.OutcomeNone, "consistency %q: want %q or %q", string(opts.Consistency), string(kv.Linearizable), string(kv.Stale))
 	case opts.MaxStaleness < 0:
 		return kv.Errorf(kv.CodeInvalid, kv.OutcomeNone, "max staleness %s: must not be negative", opts.MaxStaleness)
+	case opts.Keyspace != "" || opts.AtRevision != 0:
+		return kv.Errorf(kv.CodeInvalid, kv.OutcomeNone, "only ReadKeyspace takes a keyspace or a revision")
 	}
 	return nil
 }

@@ -29,7 +29,8 @@ type Timing struct {
 	// attempt without an answer.
 	Attempt time.Duration
 	// LeaderPoll is how often a request that waits for another node checks whether the shard
-	// has a new leader. It also bounds how long a read waits for this node's replica.
+	// has a new leader. It also bounds how long a read waits for this node's replica, beyond
+	// the round trips that it needs.
 	LeaderPoll time.Duration
 	// LastAttempt is the shortest time before the deadline in which a retry after a pause still
 	// begins.
@@ -133,21 +134,33 @@ type Options struct {
 	// is called before this node proposes a command of another node, which may run another
 	// release. If nil, every command is proposed.
 	Check func(command []byte, versions uint32) error
-	// Transactions reports whether every node knows the commands of transactions over several
-	// shards. Until then such transactions are refused. If nil, they always are.
+	// Level returns the cluster's level as far as this node knows it. Requests that need a higher
+	// one are refused as unavailable. If nil, the level follows from Transactions.
+	Level func() kv.Level
+	// Transactions reports whether the cluster has kv.Level2. If nil, it does not.
+	//
+	// Deprecated: Set Level.
 	Transactions func() bool
-	Logger       *slog.Logger // nil = none
-	Hooks        Hooks
-	Timing       Timing
-	Limits       Limits
+	// Expirer, if not nil, keeps requests from finding keys long after their expiry.
+	Expirer Expirer
+	// RoundTrip returns the measured round trip to a node, and reports whether the node answers. It
+	// must be cheap. If nil, all nodes are equally near.
+	RoundTrip func(kv.NodeID) (time.Duration, bool)
+	// History returns the cluster's setting of that name. The shorter it is, the more often watches
+	// of quiet ranges advance. If nil, they advance once a minute.
+	History func() time.Duration
+	Logger  *slog.Logger // nil = none
+	Hooks   Hooks
+	Timing  Timing
+	Limits  Limits
 }
 
 // Router serves the keys of all shards from this node. It is safe for concurrent use.
 type Router struct {
+	ownReplicas
 	self   kv.NodeID
-	local  Local
 	shards Map
-	peers  Peers
+	network
 	now    func() time.Time
 	check  func(command []byte, versions uint32) error
 	log    *slog.Logger
@@ -160,36 +173,47 @@ type Router struct {
 	turn     atomic.Uint32 // rotates over the replicas for requests that any replica can serve
 	seenMs   atomic.Int64  // the latest time that a shard has reported
 
-	transactions func() bool
-	running      set[attemptID] // attempts at transactions over several shards that this node coordinates
-	resolving    set[attemptID] // attempts of any node whose end this node is finding out
+	level     func() kv.Level
+	running   set[attemptID] // attempts at transactions over several shards that this node coordinates
+	resolving set[attemptID] // attempts of any node whose end this node is finding out
 
 	handlers   handlerGate
 	background handlerGate // removes locks, and waits for replicas that lag
 	watches    watches
 }
 
+// network gives access to the other nodes.
+type network struct {
+	peers     Peers
+	roundTrip func(kv.NodeID) (time.Duration, bool)
+}
+
+// ownReplicas gives access to this node's replicas.
+type ownReplicas struct {
+	local   Local
+	expirer Expirer // may be nil
+}
+
 // New returns a Router. It starts nothing.
 func New(o Options) *Router {
 	r := &Router{
-		self:   o.Self,
-		local:  o.Local,
-		shards: o.Map,
-		peers:  o.Peers,
-		now:    o.Now,
-		check:  o.Check,
-		log:    o.Logger,
-		hooks:  o.Hooks,
-		timing: o.Timing.withDefaults(),
-		limits: o.Limits.withDefaults(),
-
-		transactions: o.Transactions,
-	}
-	if r.transactions == nil {
-		r.transactions = func() bool { return false }
+		self:        o.Self,
+		ownReplicas: ownReplicas{o.Local, o.Expirer},
+		shards:      o.Map,
+		network:     network{o.Peers, o.RoundTrip},
+		now:         o.Now,
+		check:       o.Check,
+		log:         o.Logger,
+		hooks:       o.Hooks,
+		timing:      o.Timing.withDefaults(),
+		limits:      o.Limits.withDefaults(),
+		level:       o.level(),
 	}
 	if r.now == nil {
 		r.now = time.Now
+	}
+	if r.roundTrip == nil {
+		r.roundTrip = func(kv.NodeID) (time.Duration, bool) { return 0, true }
 	}
 	if r.log == nil {
 		r.log = slog.New(slog.DiscardHandler)
@@ -197,6 +221,7 @@ func New(o Options) *Router {
 	r.leaders.nodes = map[kv.ShardID]kv.NodeID{}
 	r.handlers.init(r.limits)
 	r.background.init(Limits{ForwardsMax: r.limits.UnlocksMax})
+	r.watches.history = o.History
 	r.watches.init(Limits{ForwardsMax: feedSourcesMax})
 	r.watches.tails.init(Limits{ForwardsMax: tailsMax})
 	return r

@@ -36,7 +36,16 @@ func (r *Router) Scan(ctx context.Context, req kv.ScanRequest) (kv.Page, error) 
 
 func (r *Router) scanPage(ctx context.Context, req kv.ScanRequest) (kv.Page, error) {
 	w := newWalk(req)
+	ahead := r.readAhead(ctx, w)
+	defer ahead.close()
 	for !w.done {
+		if p := ahead.take(w); p != nil {
+			if err := r.takeShard(w, p.d, p.resp, p.served); err == nil {
+				continue
+			} else if kv.CodeOf(err) != kv.CodeWrongShard {
+				return kv.Page{}, err
+			}
+		}
 		if err := r.scanShard(ctx, w); err != nil {
 			return kv.Page{}, err
 		}
@@ -87,12 +96,10 @@ func (r *Router) scanShard(ctx context.Context, w *walk) error {
 			var resp *kvpb.ReadResponse
 			var served kv.Served
 			resp, served, err = r.readOnce(ctx, &a, d, &kvpb.ReadRequest{Scan: w.ask()}, w.req.Read)
-			lo, hi := w.lo, w.hi
 			if err == nil {
-				err = w.take(d, resp, served)
+				err = r.takeShard(w, d, resp, served)
 			}
 			if err == nil {
-				r.note(w.req.Read.View, &kvpb.ReadRequest{Scan: w.walked(lo, hi)}, resp.View)
 				return nil
 			}
 			if kv.CodeOf(err) == kv.CodeWrongShard && resp != nil {
@@ -104,6 +111,16 @@ func (r *Router) scanShard(ctx context.Context, w *walk) error {
 			return err
 		}
 	}
+}
+
+// takeShard adds a shard's answer to the page and to its view.
+func (r *Router) takeShard(w *walk, d *kvpb.ShardDescriptor, resp *kvpb.ReadResponse, served kv.Served) error {
+	lo, hi := w.lo, w.hi
+	if err := w.take(d, resp, served); err != nil {
+		return err
+	}
+	r.note(w.req.Read.View, &kvpb.ReadRequest{Scan: w.walked(lo, hi)}, resp.View)
+	return nil
 }
 
 // askBeyond learns which shard owns the keys above a shard that ends earlier than the map

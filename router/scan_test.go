@@ -227,6 +227,7 @@ func TestScanRefusals(t *testing.T) {
 	for _, req := range []kv.ScanRequest{
 		{Limit: -1}, {Limit: kv.ScanItemsMax + 1}, {LimitBytes: -1}, {LimitBytes: kv.ScanBytesMax + 1},
 		{PrefixLen: -1}, {PrefixLen: kv.KeyBytesMax + 1}, {Read: kv.ReadOptions{Consistency: "eventual"}}, {Read: kv.ReadOptions{MaxStaleness: -1}},
+		{Read: kv.ReadOptions{Keyspace: "apps"}}, {Read: kv.ReadOptions{AtRevision: 2}},
 	} {
 		_, err := r.Scan(context.Background(), req)
 		wantError(t, err, kv.CodeInvalid, kv.OutcomeNone)

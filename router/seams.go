@@ -39,6 +39,13 @@ type Local interface {
 	AwaitApplied(ctx context.Context, shard kv.ShardID, index uint64) error
 }
 
+// FormatProposer is a Local that proposes commands of every entry format. Without it, a router
+// proposes only those up to kv.EntryFormatTransactions.
+type FormatProposer interface {
+	// ProposeCommand is ProposeAfter for a command that names the entry format that it needs.
+	ProposeCommand(ctx context.Context, shard kv.ShardID, command kv.EntryCommand, after kv.Version) ([]byte, error)
+}
+
 // Map is this node's view of the shard map. It may be behind, and may then have gaps. Callers
 // must not change the descriptors, which are shared.
 type Map interface {

@@ -3,6 +3,7 @@ package router
 import (
 	"bytes"
 	"context"
+	"maps"
 	"sync"
 	"time"
 
@@ -113,6 +114,33 @@ type tails struct {
 	mu     sync.Mutex
 	shards map[kv.ShardID]*tailedShard
 	count  int
+	served map[kv.ShardID]time.Time // when a watch last asked for the shard's changes
+}
+
+// WatchedFor is how long a shard counts as watched after a watch has asked this node for its changes.
+// A client needs less to notice that its node hangs, and to continue at another one.
+const WatchedFor = 40 * time.Second
+
+// Watched reports whether a watch has asked this node for a shard's changes within WatchedFor.
+func (r *Router) Watched(shard kv.ShardID) bool {
+	t := &r.watches.tails
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	at, ok := t.served[shard]
+	return ok && time.Since(at) < WatchedFor
+}
+
+// note records that a watch has asked for a shard's changes.
+func (t *tails) note(shard kv.ShardID, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.served == nil {
+		t.served = map[kv.ShardID]time.Time{}
+	}
+	if _, known := t.served[shard]; !known {
+		maps.DeleteFunc(t.served, func(_ kv.ShardID, at time.Time) bool { return now.Sub(at) >= WatchedFor })
+	}
+	t.served[shard] = now
 }
 
 // tailedShard is a shard with tails that wait.
@@ -157,6 +185,8 @@ func (r *Router) serveTail(msg *routerpb.ForwardTail, reply func(*kvpb.ReadRespo
 	w := waitingTail{tail: msg.Tail, until: now.Add(min(time.Duration(msg.WaitUs)*time.Microsecond, tailWait)), reply: reply}
 	if msg.WaitedUs > 0 {
 		w.since = now.Add(-time.Duration(msg.WaitedUs) * time.Microsecond)
+	} else {
+		r.watches.tails.note(shard, now)
 	}
 	started := r.watches.tails.start(func(ctx context.Context) {
 		for {
@@ -220,8 +250,13 @@ func (r *Router) readWaiting(shard kv.ShardID, w *waitingTail) (*kvpb.ReadRespon
 		return nil, err
 	}
 	resp, err := r.local.Read(shard, &kvpb.ReadRequest{Gets: [][]byte{w.tail.Start}, ThroughLocks: true})
-	if err == nil && len(resp.Gets) == 1 {
-		resp.Gets[0].Item = nil
+	if err == nil && len(resp.Gets) == 1 && resp.Gets[0].Found {
+		// The waiting node has to ask for a key that becomes overdue: see awaitRemoval.
+		ms := resp.Gets[0].Item.GetExpiresMs()
+		resp.Gets[0].Item = &kvpb.Item{ExpiresMs: ms}
+		if left := time.UnixMilli(ms).Add(kv.ExpiryDelayMax).Sub(r.now()); ms != 0 && left < time.Until(w.until) {
+			w.until = time.Now().Add(left)
+		}
 	}
 	return resp, err
 }

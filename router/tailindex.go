@@ -1,9 +1,10 @@
 package router
 
 import (
-	"bytes"
 	"slices"
 	"time"
+
+	"github.com/quorate-db/quorate/kv"
 )
 
 // tailIndex holds waiting tails, and finds those that a change concerns without looking at each. The
@@ -39,7 +40,7 @@ func (x *tailIndex) takeKey(key []byte) (out []waitingTail) {
 	for n := range x.lengths {
 		if n <= len(key) {
 			out = x.takeFrom(out, string(key[:n]), func(w *waitingTail) bool {
-				return w.since.IsZero() && bytes.Compare(key, w.tail.Start) >= 0 && (len(w.tail.End) == 0 || bytes.Compare(key, w.tail.End) < 0)
+				return w.since.IsZero() && kv.Span{Start: w.tail.Start, End: w.tail.End}.Contains(key)
 			})
 		}
 	}

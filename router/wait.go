@@ -87,6 +87,8 @@ func (r *Router) awaitRemoval(ctx context.Context, key []byte, began time.Time, 
 			return &e
 		case !resp.Gets[0].Found:
 			return nil
+		case r.overdue(resp.Gets[0].Item):
+			_, _ = r.Get(ctx, key, kv.ReadOptions{}) // has the shard delete it; the next tail reports errors
 		}
 	}
 }

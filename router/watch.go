@@ -33,7 +33,8 @@ type watches struct {
 	handlerGate // owns the goroutines of the feeds
 
 	tails   tails
-	sources atomic.Int64 // shards that the feeds of this node tail
+	sources atomic.Int64         // shards that the feeds of this node tail
+	history func() time.Duration // Options.History
 
 	mu    sync.Mutex
 	feeds map[string]*sharedFeed // by what they watch
@@ -211,7 +212,7 @@ func (w *watch) follow(ctx context.Context, begin kv.Version) error {
 // catchUp serves a watch whose next changes are no longer in the window. It reads them from the shards.
 func (w *watch) catchUp(ctx context.Context, s *sharedFeed) error {
 	var got kv.Changes
-	f := &feed{at: w.at, keysOnly: w.KeysOnly, touches: w.Touches, bytes: watchBytes}
+	f := &feed{at: w.at, keysOnly: w.KeysOnly, touches: w.Touches, previous: w.Previous, bytes: watchBytes}
 	err := w.r.runFeed(ctx, f, w.Spans, func(next kv.Changes) bool {
 		if len(next.Changes) > 0 || s.has(next.Through) {
 			got = next
@@ -272,6 +273,7 @@ func (w *watches) forgetLocked(req kv.WatchRequest, s *sharedFeed) {
 // feedKey is equal for watches that can share a feed.
 func feedKey(req kv.WatchRequest) string {
 	key := strconv.AppendBool(strconv.AppendBool(nil, req.KeysOnly), req.Touches)
+	key = strconv.AppendBool(key, req.Previous)
 	for _, s := range req.Spans {
 		key = binary.AppendUvarint(key, uint64(len(s.Start)))
 		key = append(key, s.Start...)
@@ -284,7 +286,7 @@ func feedKey(req kv.WatchRequest) string {
 // runShared runs a shared feed until its last watch leaves or there is an error.
 func (r *Router) runShared(ctx context.Context, req kv.WatchRequest, s *sharedFeed) {
 	defer close(s.ended)
-	f := &feed{at: s.from, keysOnly: req.KeysOnly, touches: req.Touches, bytes: feedBytes, watches: &s.watches}
+	f := &feed{at: s.from, keysOnly: req.KeysOnly, touches: req.Touches, previous: req.Previous, bytes: feedBytes, watches: &s.watches}
 	err := r.runFeed(ctx, f, req.Spans, func(got kv.Changes) bool {
 		s.add(got, windowShares*len(f.sources)*f.share())
 		return true
@@ -367,7 +369,9 @@ func (s *sharedFeed) after(after kv.Version) kv.Changes {
 	return kv.Changes{Changes: slices.Clone(s.changes[from:]), Through: max(after, s.through), Waiting: s.waiting}
 }
 
-func changeSize(c *kvpb.Change) int { return len(c.Item.Key) + len(c.Item.Value) + 64 }
+func changeSize(c *kvpb.Change) int {
+	return len(c.Item.Key) + len(c.Item.Value) + len(c.PreviousItem.GetValue()) + 64
+}
 
 func errDraining() error {
 	return kv.Errorf(kv.CodeDraining, kv.OutcomeNone, "this node is shutting down")

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -17,7 +16,7 @@ import (
 // condition is not an error: the result has STATUS_CONDITION_FAILED. Txn blocks until the answer
 // or ctx's deadline.
 //
-// kv.CodeCrossShardTxn: the keys lie in several shards, and Options.Transactions is not true yet.
+// kv.CodeCrossShardTxn: the keys lie in several shards, and the cluster does not have kv.Level2 yet.
 //
 // The error's outcome is exact (invariant 3). Not applied: kv.CodeCrossShardTxn, kv.CodeInvalid,
 // kv.CodeKeyTooLong, kv.CodeTooLarge, kv.CodeConflict, kv.CodeIdempotencyMismatch,
@@ -27,9 +26,6 @@ func (r *Router) Txn(ctx context.Context, txn *kvpb.Txn, id *kvpb.RequestID) (kv
 	if err := checkTxn(txn); err != nil {
 		return kv.Written{}, err
 	}
-	if (isRecent(txn) || id.GetWaits()) && !r.transactions() {
-		return kv.Written{}, errRecent
-	}
 	txns := []*kvpb.Txn{txn}
 	c, err := newCommand(txns, r.identify(id, txns), nil)
 	if err != nil {
@@ -37,14 +33,17 @@ func (r *Router) Txn(ctx context.Context, txn *kvpb.Txn, id *kvpb.RequestID) (kv
 	}
 	ctx, cancel := bounded(ctx)
 	defer cancel()
-	for {
-		if !r.crosses(c) {
+	if err := r.awaitFormat(ctx, c.format); err != nil {
+		return kv.Written{}, err
+	}
+	for confined := kv.NeedsKeyspace(txn); ; {
+		if confined || !r.crosses(c) {
 			a := attempts{r: r, op: OpWrite}
 			result, served, err := r.write(ctx, &a, c)
 			if err == nil {
 				return r.written(result, 0, served)
 			}
-			if kv.CodeOf(err) != kv.CodeCrossShardTxn {
+			if confined || kv.CodeOf(err) != kv.CodeCrossShardTxn || kv.ReasonOf(err) != 0 {
 				return kv.Written{}, err
 			}
 			if !r.transactionsSoon(ctx) {
@@ -59,30 +58,18 @@ func (r *Router) Txn(ctx context.Context, txn *kvpb.Txn, id *kvpb.RequestID) (kv
 	}
 }
 
-// transactionsSoon reports whether the cluster has transactions over several shards. A node that has
-// just started does not know that yet, so it waits for a while.
-func (r *Router) transactionsSoon(ctx context.Context) bool {
-	for until := time.Now().Add(r.timing.Patience / 5); !r.transactions(); {
-		if time.Now().After(until) || r.sleep(ctx, r.timing.BackoffMax) != nil {
-			return false
-		}
-	}
-	return true
-}
-
 // checkTxn returns an error for a transaction that no shard would apply.
 func checkTxn(txn *kvpb.Txn) error {
 	if len(txn.GetGuards())+len(txn.GetThen())+len(txn.GetOtherwise()) == 0 {
 		return kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "the transaction is empty")
 	}
 	// A shard takes a missing bound for its own, which moves when the shard splits.
-	open := func(op *kvpb.Op) bool {
-		return op.GetKind() == kvpb.OpKind_OP_DELETE_RANGE && (len(op.Key) == 0 || len(op.EndKey) == 0)
+	for op := range kv.OpsOf(txn) {
+		if op.GetKind() == kvpb.OpKind_OP_DELETE_RANGE && (len(op.Key) == 0 || len(op.EndKey) == 0) {
+			return kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "a range in a transaction needs a start and an end")
+		}
 	}
-	if slices.ContainsFunc(txn.Then, open) || slices.ContainsFunc(txn.Otherwise, open) {
-		return kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "a range in a transaction needs a start and an end")
-	}
-	if err := kv.CheckTxns(txn); err != nil {
+	if err := kv.CheckTxns(txn); err != nil || txn.Keyspace != "" { // a keyspace takes no locks for it
 		return err
 	}
 	return checkRanges(txn)
@@ -92,12 +79,12 @@ func checkTxn(txn *kvpb.Txn) error {
 // has one lock for them.
 func checkRanges(txn *kvpb.Txn) error {
 	var ranges []kv.Span
-	for _, g := range txn.Guards {
+	for g := range kv.GuardsOf(txn) {
 		if g.Kind == kvpb.GuardKind_GUARD_UNCHANGED {
 			ranges = append(ranges, kv.Span{Start: g.Key, End: g.EndKey})
 		}
 	}
-	for _, op := range slices.Concat(txn.Then, txn.Otherwise) {
+	for op := range kv.OpsOf(txn) {
 		if op.Kind == kvpb.OpKind_OP_DELETE_RANGE {
 			ranges = append(ranges, kv.Span{Start: op.Key, End: op.EndKey})
 		}
@@ -122,6 +109,10 @@ const redatesMax = 3
 // whether an attempt is in doubt. It returns another kv.CodeCrossShardTxn if the command is one
 // transaction that no shard can apply (invariant 5).
 func (r *Router) write(ctx context.Context, a *attempts, c *command) (*kvpb.Result, kv.Served, error) {
+	if r.level() >= kv.Level3 {
+		c.countLive()
+	}
+	a.large = len(c.body) > largeBytes
 	for redates := 0; ; {
 		d, err := r.locateCommand(c)
 		if err == error(errScattered) {
@@ -135,7 +126,7 @@ func (r *Router) write(ctx context.Context, a *attempts, c *command) (*kvpb.Resu
 		if err == nil {
 			data := c.encode(d.Generation)
 			a.generation = c.generation
-			result, served, err = r.propose(ctx, a, d, proposal{data, c.versions, c.after})
+			result, served, err = r.propose(ctx, a, d, proposal{data, c.versions, c.format, c.after})
 		}
 		if err == nil && result.Status == kvpb.Status_STATUS_OK && len(result.Txns) != len(c.txns) {
 			err = kv.Errorf(kv.CodeInternal, kv.OutcomeUnknown, "shard %s answered %d transactions with %d results", served.Shard, len(c.txns), len(result.Txns))
@@ -170,20 +161,32 @@ func (r *Router) write(ctx context.Context, a *attempts, c *command) (*kvpb.Resu
 	}
 }
 
-// proposal is an encoded command and the number of versions that it uses. after is present for
-// commands that need kv.EntryFormatTransactions: their versions must be greater.
+// proposal is an encoded command, the number of versions that it uses, and the entry format that it
+// needs. From kv.EntryFormatTransactions on, its versions are greater than after.
 type proposal struct {
 	data     []byte
 	versions uint32
-	after    *uint64
+	format   uint32
+	after    kv.Version
 }
 
 // proposeHere has this node's replica propose a command.
 func (r *Router) proposeHere(ctx context.Context, shard kv.ShardID, p proposal) ([]byte, error) {
-	if p.after != nil {
-		return r.local.ProposeAfter(ctx, shard, p.data, p.versions, kv.Version(*p.after))
+	if r.expirer != nil {
+		if err := r.expirer.BeforeWrite(ctx, shard, kv.EntryCommand{Data: p.data, Versions: p.versions, Format: p.format}); err != nil {
+			return nil, err
+		}
 	}
-	return r.local.Propose(ctx, shard, p.data, p.versions)
+	if p.format <= kv.EntryFormatPlain {
+		return r.local.Propose(ctx, shard, p.data, p.versions)
+	}
+	if local, ok := r.local.(FormatProposer); ok {
+		return local.ProposeCommand(ctx, shard, kv.EntryCommand{Data: p.data, Versions: p.versions, Format: p.format}, p.after)
+	}
+	if p.format > kv.EntryFormatTransactions {
+		return nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "this node's replicas cannot write log entries of format %d", p.format)
+	}
+	return r.local.ProposeAfter(ctx, shard, p.data, p.versions, p.after)
 }
 
 // propose makes one attempt to have the leader of d apply a command. If the leader answers that
@@ -248,6 +251,9 @@ func (a *attempts) redatable(c *command, status kvpb.Status) bool {
 // refusal returns the request's error after a final answer of the state machine.
 func (a *attempts) refusal(ctx context.Context, shard kv.ShardID, result *kvpb.Result) error {
 	e := statusError(OpWrite, shard, result.Status, result.Detail)
+	if result.Reason != 0 {
+		e = kv.Refused(result.Reason, kv.OutcomeNotApplied, result.Detail)
+	}
 	if meaningOf(result.Status).settled {
 		return e
 	}
@@ -263,6 +269,9 @@ func (r *Router) written(result *kvpb.Result, n int, served kv.Served) (kv.Writt
 		served.LastVersion = kv.Version(txn.CommittedVersion)
 		r.observe(served.LastVersion.Millis())
 		return kv.Written{Result: txn, Replayed: result.Replayed || txn.Replayed, Served: served}, nil
+	}
+	if txn.GetReason() != 0 {
+		return kv.Written{}, kv.Refused(txn.Reason, kv.OutcomeNotApplied, txn.Detail)
 	}
 	e := statusError(OpWrite, served.Shard, txn.GetStatus(), txn.GetDetail())
 	if e.Code == kv.CodeWrongShard {

@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
 . "$(dirname "$0")/lib.sh"
 
-say "etcd 3.4 from Debian, 3.7 from its module"
-command -v etcd >/dev/null || echo "etcd 3.4 is left out (Debian: etcd-server)"
+say "etcd 3.7 from its module"
 go -C bench/etcd build -o "$PWD/bin/etcd-3.7" go.etcd.io/etcd/server/v3
 go -C bench/etcd build -o "$PWD/bin/bench-compare" .
 
 say "measuring, in turn"
-bin/bench-compare --out bench/results/etcd.md --chart docs/internals/etcd.svg "$@"
+bin/bench-compare -write . "$@"

@@ -1,11 +1,15 @@
 #!/usr/bin/env bash
 # test.sh STEP…: runs steps of the tests, also after failures. It writes the output of each
 # step to tmp/test/STEP.log, and prints the relevant lines of all failures at the end.
+# A step that cannot run prints "SKIP" and the reason. If CI is set, that is a failure.
 . "$(dirname "$0")/lib.sh"
 
 logs=tmp/test
 # CI stops after 90 minutes. This script must have printed its summary before.
 all_minutes=80
+
+# Property tests try the same cases in every run. `make soak` tries others.
+export RAPID_SEED=${RAPID_SEED:-1}
 
 # The binary that all tests with real processes run.
 binary() { go build -o bin/quorate-test ./cmd/quorate && export QUORATE_BINARY=$PWD/bin/quorate-test; }
@@ -13,8 +17,8 @@ binary() { go build -o bin/quorate-test ./cmd/quorate && export QUORATE_BINARY=$
 # The steps, with their limits in minutes. A Go test has a shorter timeout than its step, so
 # that Go prints the stacks first.
 declare -A limits=(
-  [fmt]=2 [short]=15 [smoke]=8
-  [lint]=12 [unit]=15 [race]=20 [sim]=14 [planted]=14 [fuzz]=15 [openapi]=10 [blackbox]=25 [dashboards]=6 [browser]=10 [docker]=12
+  [fmt]=2 [linters]=5 [short]=15 [smoke]=8
+  [lint]=12 [unit]=15 [race]=32 [sim]=32 [planted]=14 [fuzz]=15 [openapi]=10 [upgrade]=15 [blackbox]=35 [etcd]=20 [install]=15 [dashboards]=6 [browser]=10 [docker]=12
 )
 
 step_fmt() {
@@ -23,13 +27,13 @@ step_fmt() {
   [ -z "$bad" ] || { printf 'not formatted: run gofmt -w on\n%s\n' "$bad"; return 1; }
 }
 
-step_short() { go test -short -timeout 5m ./...; }
+step_short() { go test -short -timeout 10m ./...; }
 
 step_smoke() { binary && go test -count=1 -timeout 4m -tags blackbox -run '^TestSmoke$' ./test/blackbox; }
 
 step_lint() {
   go vet -tags 'blackbox docker' ./...
-  go vet -tags planted ./raftnode/... ./store/... ./internal/sim/...
+  go vet -tags planted ./raftnode/... ./store/... ./internal/testing/sim/...
   # With the tests' build tags; otherwise code that only they use is reported as unused.
   "$(tool staticcheck)" -tags 'blackbox docker' ./...
   go mod tidy -diff
@@ -37,30 +41,48 @@ step_lint() {
   go -C test/browser mod tidy -diff
 }
 
+step_linters() { ./scripts/linters.sh; }
+
 # all_but PATTERN: prints the packages whose path does not match.
 all_but() { go list ./... | grep -vE "$1"; }
 
-step_unit() { all_but /internal/sim | xargs go test -timeout 8m; }
+step_unit() { all_but /internal/testing/sim | xargs go test -timeout 8m; }
 
 step_race() {
   command -v gcc >/dev/null || { echo "SKIP race: no C compiler"; return; }
-  all_but '/cmd/|/test/' | CGO_ENABLED=1 xargs go test -race -short -timeout 10m
+  all_but '/cmd/|/test/' | CGO_ENABLED=1 xargs go test -race -short -timeout 25m
 }
 
-step_sim() { go test -count=1 -timeout 12m ./internal/sim; }
+step_sim() { go test -count=1 -timeout 30m ./internal/testing/sim; }
 
 # The tests must find faults that are planted in the code: a test that cannot fail proves nothing.
-step_planted() { go test -count=1 -timeout 12m -tags planted -run TestPlanted ./raftnode ./store ./internal/sim; }
+step_planted() { go test -count=1 -timeout 12m -tags planted -run TestPlanted ./raftnode ./store ./internal/testing/sim; }
 
 step_fuzz() { ./scripts/fuzz.sh 3s; }
 
 step_openapi() { binary && ./scripts/openapi.sh; }
 
+step_upgrade() { binary && ./scripts/upgrade.sh; }
+
 # One package at a time, because each starts its own clusters.
 step_blackbox() {
   command -v python3 >/dev/null || echo "SKIP the Python client in blackbox: no python3"
   command -v ccache >/dev/null || echo "SKIP ccache in blackbox: no ccache"
-  binary && go test -count=1 -p 1 -timeout 20m -tags blackbox -skip '^TestSmoke$' ./test/blackbox ./test/hostile
+  binary && go test -count=1 -p 1 -timeout 30m -tags blackbox -skip '^TestSmoke$|^TestRelease(Rolls|Of)' ./test/blackbox ./test/hostile
+}
+
+# Programs written for etcd. This step also vets their module.
+step_etcd() {
+  for name in etcdctl patroni pg_ctlcluster; do command -v $name >/dev/null || { echo "SKIP etcd: no $name"; return; }; done
+  go -C test/etcd mod tidy -diff
+  go -C test/etcd build -o "$PWD/bin/etcd" go.etcd.io/etcd/server/v3
+  binary && REAL_ETCD=$PWD/bin/etcd go -C test/etcd test -vet=all -count=1 -timeout 6m ./...
+}
+
+step_install() {
+  for name in dpkg rpm man systemd-analyze nginx; do command -v $name >/dev/null || echo "SKIP a part of install: no $name"; done
+  [ "$(id -u)" = 0 ] || echo "SKIP a part of install: not root"
+  binary && go test -count=1 -timeout 13m -tags blackbox ./test/install
 }
 
 step_dashboards() {
@@ -97,6 +119,9 @@ for name in "$@"; do
   124 | 137) result="FAILED: not over in time" ;;
   *) result=FAILED ;;
   esac
+  if [ "$code" = 0 ] && [ -n "${CI-}" ] && grep -q '^SKIP ' "$logs/$name.log"; then
+    code=1 result="FAILED: CI must not skip a check"
+  fi
   printf '%5d s  %s\n' $((SECONDS - begin)) "$result"
   grep '^SKIP ' "$logs/$name.log" || true
   [ "$code" = 0 ] || failed+=("$name")

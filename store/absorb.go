@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/store/engine"
 )
 
 // This file applies the changes that make up a merge; see shape.go.
@@ -61,7 +62,7 @@ func (a *applier) refuseAbsorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 }
 
 // absorb takes over the right neighbour, whose replica on this node must be exactly as it was
-// frozen. Anything else means that this node has lost state, and the replica stops
+// frozen. Anything else means that this node has lost state, and the replica counts as damaged
 // (protocols.md rule 12: merges freeze before they absorb).
 func (a *applier) absorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	st := &a.st
@@ -71,6 +72,9 @@ func (a *applier) absorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	}
 	if no := a.expected(ch, true); no != nil {
 		return no, nil
+	}
+	if st.isKeyspace() {
+		return conflict("a keyspace neither splits nor merges"), nil
 	}
 	if !isRightOf(st.desc, ch.Other) {
 		return conflict("shard %d is not the right neighbour", other), nil
@@ -124,14 +128,17 @@ func (a *applier) frozenRight(ch *kvpb.ShapeChange) (*state, error) {
 		return nil, errRightOpened
 	}
 	right, err := readState(a.eng, other)
+	if errors.Is(err, engine.ErrNotFound) {
+		err = fmt.Errorf("%w: %w", engine.ErrCorrupt, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("shard %s is to be absorbed: %w", other, err)
 	}
 	f, d := right.frozen, right.desc
 	same := d.Generation == ch.Other.Generation && bytes.Equal(d.Start, ch.Other.Start) && bytes.Equal(d.End, ch.Other.End)
 	if !same || f.index != ch.FrozenIndex || f.into != a.st.shard() {
-		return nil, fmt.Errorf("shard %s is to be absorbed as generation %d, frozen at index %d, but is generation %d, frozen at %d into shard %s",
-			other, ch.Other.Generation, ch.FrozenIndex, d.Generation, f.index, f.into)
+		return nil, fmt.Errorf("%w: shard %s is to be absorbed as generation %d, frozen at index %d, but is generation %d, frozen at %d into shard %s",
+			engine.ErrCorrupt, other, ch.Other.Generation, ch.FrozenIndex, d.Generation, f.index, f.into)
 	}
 	return right, nil
 }

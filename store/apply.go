@@ -23,6 +23,8 @@ type applier struct {
 	it    engine.Iterator // over the engine as it was before the call; nil until needed
 	// indexed: the batch can be read. Needed by commands that walk over ranges.
 	indexed bool
+	// countLive is Command.CountLive of the command that is being applied.
+	countLive bool
 
 	heads    map[string]*keptHead   // the newest records of keys, as this batch leaves them
 	cache    *headCache             // and as earlier calls left them
@@ -39,9 +41,9 @@ type applier struct {
 
 // Apply implements raftnode.StateMachine. In addition, it rejects entries whose stamp is not
 // acceptable (S2); they only advance the applied index. After an error, the replica applies
-// nothing more.
+// nothing more; if the error is damage, until an image is installed.
 func (r *Replica) Apply(entries []kv.Entry) ([]kv.EntryResult, error) {
-	results, events, err := r.apply(entries)
+	results, events, err := r.applyPinned(entries)
 	if r.db.onShape != nil {
 		for _, e := range events {
 			r.db.onShape(e)
@@ -66,7 +68,8 @@ func (r *Replica) apply(entries []kv.Entry) (results []kv.EntryResult, events []
 		if err != nil {
 			if !errors.Is(err, ErrClosed) {
 				r.failed = err
-				r.log.Error("apply failed, the replica stops", "error", err)
+				r.noteDamage(err)
+				r.log.Error("apply failed", "error", err)
 			}
 			return nil, events, asError(kv.OutcomeUnknown, "apply", err)
 		}
@@ -182,7 +185,7 @@ func decodeCommand(c kv.EntryCommand) (d decodedCommand, walks bool) {
 		d.bad = "the command cannot be decoded"
 		return d, false
 	}
-	if len(d.cmd.ProtoReflect().GetUnknown()) > 0 {
+	if kv.HasUnknownFields(d.cmd) {
 		d.bad, d.unknown = "unknown fields", "a command with unknown fields"
 		return d, false
 	}
@@ -216,6 +219,7 @@ func (a *applier) begin(db *DB, st *state, indexed bool) error {
 			return err
 		}
 	}
+	indexed = indexed || st.isKeyspace() // its rows are read from the batch
 	a.eng, a.cache = db.eng, db.heads
 	a.st = *st
 	a.st.homes = slices.Clone(st.homes) // their figures change
@@ -291,6 +295,9 @@ func (a *applier) entry(e *kv.Entry, commands []decodedCommand) (kv.EntryResult,
 		st.applied.ConfigIndex = e.Index
 		return kv.EntryResult{}, nil
 	}
+	if e.Format > kv.EntryFormatPlain {
+		st.firstLevel = false
+	}
 	if e.Stale() {
 		return kv.EntryResult{Rejected: true}, nil
 	}
@@ -362,8 +369,9 @@ func (a *applier) command(c decodedCommand, version kv.Version) ([]byte, error) 
 		// An ABSORB before it in the entry has brought later versions (S2).
 		return encodeResult(&kvpb.Result{Status: kvpb.Status_STATUS_REJECTED, Detail: "its version is not above the shard's last one"})
 	}
+	a.countLive = c.cmd.CountLive
 	if isShape(c.cmd.Kind) {
-		res, err := a.changeShape(c.cmd)
+		res, err := a.changeShape(c.cmd, version)
 		return encodeOr(res, err)
 	}
 	if a.st.frozen.index != 0 && !planted.On(planted.FrozenAnswers) {
@@ -371,6 +379,9 @@ func (a *applier) command(c decodedCommand, version kv.Version) ([]byte, error) 
 	}
 	if c.cmd.Kind == kvpb.CommandKind_COMMAND_SWEEP {
 		res, err := a.sweep(c.cmd.Sweep, version)
+		if a.st.firstLevel {
+			a.st.assumeCollected()
+		}
 		return encodeOr(res, err)
 	}
 	if isAttempt(c.cmd.Kind) {

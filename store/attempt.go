@@ -39,24 +39,18 @@ func (a *applier) attempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
 // bound.
 func named(t *kvpb.Txn) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, end []byte) bool) {
-		for _, g := range t.Guards {
+		for g := range kv.GuardsOf(t) {
 			end := g.EndKey
-			if g.Kind != kvpb.GuardKind_GUARD_UNCHANGED {
+			if g.Kind != kvpb.GuardKind_GUARD_UNCHANGED && (g.Kind != kvpb.GuardKind_GUARD_COMPARE || len(end) == 0) {
 				end = after(g.Key)
 			}
 			if !yield(g.Key, end) {
 				return
 			}
 		}
-		for _, ops := range [2][]*kvpb.Op{t.Then, t.Otherwise} {
-			for _, op := range ops {
-				end := op.EndKey
-				if op.Kind != kvpb.OpKind_OP_DELETE_RANGE {
-					end = after(op.Key)
-				}
-				if !yield(op.Key, end) {
-					return
-				}
+		for op := range kv.OpsOf(t) {
+			if !yield(op.Key, spanOf(op).End) {
+				return
 			}
 		}
 	}
@@ -79,6 +73,9 @@ func (a *applier) lock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 	for _, k := range at.Keys {
 		if !a.st.owns(k.Key) || !a.st.ownsEnd(k.EndKey) {
 			return a.wrongShard(), nil
+		}
+		if no := errSeveralShards; a.st.isKeyspace() && (k.Write || k.All) && !planted.On(planted.KeyspaceWrittenAcross) {
+			return &kvpb.Result{Status: no.status, Reason: no.reason, Detail: no.detail}, nil
 		}
 		if lock, err := a.lockIn(k.Key, endOf(k), at.Id); lock != nil || err != nil {
 			return lockedBy(lock), err

@@ -27,20 +27,18 @@ func CheckCommand(data []byte, versions uint32) error {
 // there is none. Replicas of that release apply the command, so this one must not answer it
 // (kv.EntryFormat).
 func unknownPart(c *kvpb.Command) string {
-	if c.Kind > kvpb.CommandKind_COMMAND_UNLOCK {
+	if c.Kind > kvpb.CommandKind_COMMAND_KEYSPACE {
 		return fmt.Sprintf("command kind %d", c.Kind)
 	}
 	for _, t := range c.Txns {
-		for _, g := range t.Guards {
-			if g.Kind > kvpb.GuardKind_GUARD_UNCHANGED {
+		for g := range kv.GuardsOf(t) {
+			if g.Kind > kvpb.GuardKind_GUARD_COMPARE {
 				return fmt.Sprintf("guard kind %d", g.Kind)
 			}
 		}
-		for _, ops := range [2][]*kvpb.Op{t.Then, t.Otherwise} {
-			for _, op := range ops {
-				if op.Kind > kvpb.OpKind_OP_TOUCH {
-					return fmt.Sprintf("operation kind %d", op.Kind)
-				}
+		for op := range kv.OpsOf(t) {
+			if op.Kind > kvpb.OpKind_OP_LOAD {
+				return fmt.Sprintf("operation kind %d", op.Kind)
 			}
 		}
 	}
@@ -57,7 +55,7 @@ func checkCommand(c *kvpb.Command, versions uint32) (bad string, walks bool) {
 		return checkSweep(c, versions), true
 	default:
 		if isShape(c.Kind) {
-			return checkShape(c, versions), false
+			return checkShape(c, versions), c.Kind == kvpb.CommandKind_COMMAND_KEYSPACE
 		}
 		if isAttempt(c.Kind) {
 			return checkAttempt(c, versions), true
@@ -76,6 +74,13 @@ func checkSweep(c *kvpb.Command, versions uint32) string {
 		return "a sweep uses one version"
 	case c.Sweep.ExpireBeforeMs < 0 || c.Sweep.RequestFloorMs < 0:
 		return "a sweep's times may not be negative"
+	case len(c.Sweep.ExpireKeys) > kv.OpsMax:
+		return fmt.Sprintf("a sweep names at most %d keys", kv.OpsMax)
+	}
+	for _, key := range c.Sweep.ExpireKeys {
+		if bad := checkKey(key); bad != "" {
+			return bad
+		}
 	}
 	for _, at := range c.Sweep.Forget {
 		if at.Id == nil {
@@ -113,19 +118,17 @@ func checkTxns(txns []*kvpb.Txn) (bad string, walks bool) {
 		return kv.AsError(err).Detail, false
 	}
 	for _, t := range txns {
-		for _, g := range t.Guards {
-			if g.Kind < kvpb.GuardKind_GUARD_EXISTS || g.Kind > kvpb.GuardKind_GUARD_UNCHANGED {
+		for g := range kv.GuardsOf(t) {
+			if g.Kind < kvpb.GuardKind_GUARD_EXISTS || g.Kind > kvpb.GuardKind_GUARD_COMPARE {
 				return fmt.Sprintf("unknown guard kind %d", g.Kind), false
 			}
 			walks = walks || g.Kind == kvpb.GuardKind_GUARD_UNCHANGED
 		}
-		for _, ops := range [2][]*kvpb.Op{t.Then, t.Otherwise} {
-			for _, op := range ops {
-				if op.Kind < kvpb.OpKind_OP_PUT || op.Kind > kvpb.OpKind_OP_TOUCH {
-					return fmt.Sprintf("unknown operation kind %d", op.Kind), false
-				}
-				walks = walks || op.Kind == kvpb.OpKind_OP_DELETE_RANGE
+		for op := range kv.OpsOf(t) {
+			if op.Kind < kvpb.OpKind_OP_PUT || op.Kind > kvpb.OpKind_OP_LOAD {
+				return fmt.Sprintf("unknown operation kind %d", op.Kind), false
 			}
+			walks = walks || op.Kind == kvpb.OpKind_OP_DELETE_RANGE
 		}
 	}
 	return "", walks
@@ -166,16 +169,14 @@ func (a *applier) ownsAll(c *kvpb.Command) bool {
 		return false
 	}
 	for _, t := range c.Txns {
-		for _, g := range t.Guards {
+		for g := range kv.GuardsOf(t) {
 			if !a.st.owns(g.Key) || !a.st.ownsEnd(g.EndKey) {
 				return false
 			}
 		}
-		for _, ops := range [2][]*kvpb.Op{t.Then, t.Otherwise} {
-			for _, op := range ops {
-				if !a.st.owns(op.Key) || op.Kind == kvpb.OpKind_OP_DELETE_RANGE && !a.st.ownsEnd(op.EndKey) {
-					return false
-				}
+		for op := range kv.OpsOf(t) {
+			if !a.st.owns(op.Key) || op.Kind == kvpb.OpKind_OP_DELETE_RANGE && !a.st.ownsEnd(op.EndKey) {
+				return false
 			}
 		}
 	}

@@ -72,27 +72,28 @@ func checkDecide(c *kvpb.Command) string {
 	if bad, _ := checkTxns(c.Txns); bad != "" {
 		return bad
 	}
+	if kv.NeedsKeyspace(c.Txns[0]) {
+		return "a transaction over several shards has nothing that needs a keyspace"
+	}
 	locked := make(map[string]*kvpb.LockedKey, len(c.Attempt.Keys))
 	for _, k := range c.Attempt.Keys {
 		locked[string(k.Key)] = k
 	}
-	for _, g := range c.Txns[0].Guards {
+	for g := range kv.GuardsOf(c.Txns[0]) {
 		if k := locked[string(g.Key)]; k != nil && g.Kind >= kvpb.GuardKind_GUARD_VALUE_EQ && g.Kind != kvpb.GuardKind_GUARD_UNCHANGED && !k.Read {
 			return "a condition on a value needs the value"
 		}
 	}
-	for _, ops := range [2][]*kvpb.Op{c.Txns[0].Then, c.Txns[0].Otherwise} {
-		for _, op := range ops {
-			if op.Kind == kvpb.OpKind_OP_DELETE_RANGE {
-				if op.Limit != 0 || len(op.EndKey) == 0 {
-					return "a transaction over several shards deletes a range as a whole"
-				}
-				continue
+	for op := range kv.OpsOf(c.Txns[0]) {
+		if op.Kind == kvpb.OpKind_OP_DELETE_RANGE {
+			if op.Limit != 0 || len(op.EndKey) == 0 {
+				return "a transaction over several shards deletes a range as a whole"
 			}
-			k := locked[string(op.Key)]
-			if k != nil && (kv.ReadsValue(op.Kind) && !k.Read || op.Kind != kvpb.OpKind_OP_GET && !k.Write) {
-				return "a key is not locked for what the transaction does with it"
-			}
+			continue
+		}
+		k := locked[string(op.Key)]
+		if k != nil && (kv.ReadsValue(op.Kind) && !k.Read || op.Kind != kvpb.OpKind_OP_GET && !k.Write) {
+			return "a key is not locked for what the transaction does with it"
 		}
 	}
 	return ""

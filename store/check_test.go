@@ -89,9 +89,9 @@ func TestUnknownCommandStops(t *testing.T) {
 		data    []byte
 		unknown bool
 	}{
-		"command kind":   {encode(&kvpb.Command{Kind: kvpb.CommandKind_COMMAND_UNLOCK + 1}), true},
-		"guard kind":     {encode(write(&kvpb.Txn{Guards: []*kvpb.Guard{{Kind: kvpb.GuardKind_GUARD_UNCHANGED + 1, Key: []byte("c")}}})), true},
-		"operation kind": {encode(write(then(&kvpb.Op{Kind: kvpb.OpKind_OP_TOUCH + 1, Key: []byte("c")}))), true},
+		"command kind":   {encode(&kvpb.Command{Kind: kvpb.CommandKind_COMMAND_KEYSPACE + 1}), true},
+		"guard kind":     {encode(write(&kvpb.Txn{Guards: []*kvpb.Guard{{Kind: kvpb.GuardKind_GUARD_COMPARE + 1, Key: []byte("c")}}})), true},
+		"operation kind": {encode(write(then(&kvpb.Op{Kind: kvpb.OpKind_OP_LOAD + 1, Key: []byte("c")}))), true},
 		"field":          {append(encode(write(then(put("c", "new")))), 0xa2, 0x06, 0), true},
 		"no kind":        {encode(&kvpb.Command{}), false},
 		"no command":     {[]byte("\xff"), false},

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/quorate-db/quorate/internal/faultfs"
-	"github.com/quorate-db/quorate/internal/sample"
+	"github.com/quorate-db/quorate/internal/testing/faultfs"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/store/engine"

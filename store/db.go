@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -47,7 +48,7 @@ type DB struct {
 	onShape func(ShapeEvent)
 
 	// life is held by whatever opens, drops or closes. Lock order: life, Replica.mu (a
-	// shard's before that of its right neighbour), gate, mu.
+	// shard's before that of its right neighbour), installs, gate, mu.
 	life   sync.Mutex
 	closed bool // guarded by life
 
@@ -59,6 +60,10 @@ type DB struct {
 		active sync.WaitGroup
 	}
 
+	// installs is held for reading while an image's tables are added, and for writing while damage
+	// is cut out.
+	installs sync.RWMutex
+
 	images openImages
 	heads  *headCache
 
@@ -66,6 +71,7 @@ type DB struct {
 	// commit of any change to them.
 	mu       sync.Mutex
 	replicas map[kv.ShardID]*Replica // guarded by mu; those that are open
+	shards   map[kv.ShardID]bool     // guarded by mu; includes all that have a state record
 }
 
 var (
@@ -101,7 +107,7 @@ func Open(o Options) (*DB, error) {
 	}
 	db := &DB{
 		eng: eng, heads: newHeadCache(), log: o.Logger, replicas: map[kv.ShardID]*Replica{},
-		node: o.Node, hosted: o.Hosted, onShape: o.OnShape,
+		shards: map[kv.ShardID]bool{}, node: o.Node, hosted: o.Hosted, onShape: o.OnShape,
 	}
 	if err := db.recover(o); err != nil {
 		return nil, errors.Join(err, eng.Close())
@@ -109,26 +115,41 @@ func Open(o Options) (*DB, error) {
 	return db, nil
 }
 
-// recover compares the allocator with the database, and removes spaces that no replica refers
-// to and records outside of all pieces.
+// recover opens the allocator of spaces, and removes data that no replica refers to.
 func (db *DB) recover(o Options) error {
-	ids, found, err := openSpaceIDs(o.FS, o.FS.PathJoin(o.Dir, "space-ids"))
-	if err != nil {
-		return err
-	}
-	db.spaces = ids
 	states, err := db.states()
 	if err != nil {
-		return err
+		return asDamage(err)
+	}
+	for _, st := range states {
+		db.shards[st.shard()] = true
 	}
 	referred := referredSpaces(states)
-	present, err := listSpaces(db.eng)
-	if err != nil {
+	present, listErr := listSpaces(db.eng)
+	if db.spaces, err = openSpaceIDs(o.FS, o.FS.PathJoin(o.Dir, "space-ids")); err != nil {
 		return err
 	}
-	if !found && len(states)+len(present) > 0 {
-		return fmt.Errorf("store: %s: there is data but no record of its space ids: %w", o.Dir, engine.ErrCorrupt)
+	if db.spaces.lost() && (len(states)+len(present) > 0 || listErr != nil) {
+		if listErr != nil {
+			return listErr
+		}
+		db.log.Warn("the file of space ids is missing or damaged; continuing above those in use")
+		db.spaces.continueAbove(slices.Max(slices.AppendSeq(slices.Clone(present), maps.Keys(referred))))
 	}
+	// Damage in some replica's tables must not keep the others from running.
+	if err = listErr; err == nil {
+		err = db.removeLeftovers(states, present)
+	}
+	if isCorrupt(err) {
+		db.log.Warn("cannot look for unused data", "error", err)
+		return nil
+	}
+	return err
+}
+
+// removeLeftovers removes spaces that no state refers to, and records outside of all pieces.
+func (db *DB) removeLeftovers(states []*state, present []uint64) error {
+	referred := referredSpaces(states)
 	b := db.eng.NewBatch(false)
 	for _, id := range present {
 		if !referred[id] {
@@ -188,7 +209,7 @@ func (db *DB) Replicas() ([]kv.ShardID, error) {
 // A new replica becomes durable with the next flush. After an earlier crash, the caller creates
 // it again from the same record.
 func (db *DB) OpenReplica(shard kv.ShardID, initial *kvpb.ShardDescriptor) (*Replica, error) {
-	return db.openReplica(shard, initial, nil)
+	return db.openReplica(shard, origin{desc: initial})
 }
 
 // OpenInitial is OpenReplica for one of the replicas with which a shard is founded. An empty
@@ -197,10 +218,17 @@ func (db *DB) OpenReplica(shard kv.ShardID, initial *kvpb.ShardDescriptor) (*Rep
 // from an image. Otherwise it would apply the whole log again, starting with a range that the
 // shard did not have at that time, and without the neighbours that it absorbed.
 func (db *DB) OpenInitial(shard kv.ShardID, initial *kvpb.ShardDescriptor, config []byte) (*Replica, error) {
-	return db.openReplica(shard, initial, config)
+	return db.openReplica(shard, origin{desc: initial, config: config})
 }
 
-func (db *DB) openReplica(shard kv.ShardID, initial *kvpb.ShardDescriptor, config []byte) (*Replica, error) {
+// origin is what a replica without a state begins with.
+type origin struct {
+	desc       *kvpb.ShardDescriptor
+	config     []byte
+	firstLevel bool
+}
+
+func (db *DB) openReplica(shard kv.ShardID, from origin) (*Replica, error) {
 	db.life.Lock()
 	defer db.life.Unlock()
 	if db.closed {
@@ -214,7 +242,7 @@ func (db *DB) openReplica(shard kv.ShardID, initial *kvpb.ShardDescriptor, confi
 	st, err := readState(db.eng, shard)
 	if errors.Is(err, engine.ErrNotFound) {
 		if err = db.notAbsorbed(shard); err == nil {
-			st, err = db.createLocked(shard, initial, config)
+			st, err = db.createLocked(shard, from)
 		}
 	}
 	if err != nil {
@@ -224,11 +252,12 @@ func (db *DB) openReplica(shard kv.ShardID, initial *kvpb.ShardDescriptor, confi
 		return nil, fmt.Errorf("store: shard %s: its state is of shard %d: %w", shard, st.desc.Shard, engine.ErrCorrupt)
 	}
 	r := newReplica(db, shard, st)
-	db.replicas[shard] = r
+	db.replicas[shard], db.shards[shard] = r, true
 	return r, nil
 }
 
-func (db *DB) createLocked(shard kv.ShardID, d *kvpb.ShardDescriptor, config []byte) (*state, error) {
+func (db *DB) createLocked(shard kv.ShardID, from origin) (*state, error) {
+	d, config := from.desc, from.config
 	if d == nil || d.Shard != uint64(shard) {
 		return nil, fmt.Errorf("there is no replica, and no descriptor of the shard to make one from")
 	}
@@ -240,6 +269,7 @@ func (db *DB) createLocked(shard kv.ShardID, d *kvpb.ShardDescriptor, config []b
 	if err != nil {
 		return nil, err
 	}
+	st.firstLevel = from.firstLevel
 	if len(config) > 0 && !planted.On(planted.InitialFromZero) {
 		st.applied.Index, st.applied.Term, st.applied.ConfigIndex = kv.ChildStartIndex, kv.ChildStartTerm, kv.ChildStartIndex
 		st.applied.Config = bytes.Clone(config)
@@ -250,15 +280,23 @@ func (db *DB) createLocked(shard kv.ShardID, d *kvpb.ShardDescriptor, config []b
 	return st, errors.Join(b.Commit(), b.Close())
 }
 
-// readState reads a shard's state record, engine.ErrNotFound if there is none.
+// readState reads a shard's state record, engine.ErrNotFound if there is none. Like states, it uses an
+// iterator: Get also reads a table's filter, whose damage must not keep a replica from opening.
 func readState(r engine.Reader, shard kv.ShardID) (*state, error) {
 	key := stateKey(shard)
-	value, closer, err := r.Get(key)
+	it, err := r.NewIter(key, append(stateKey(shard), 0))
 	if err != nil {
 		return nil, err
 	}
-	st, err := openState(key, value)
-	return st, errors.Join(err, closer.Close())
+	defer it.Close()
+	if !it.First() {
+		return nil, cmp.Or(it.Error(), engine.ErrNotFound)
+	}
+	value, err := it.Value()
+	if err != nil {
+		return nil, err
+	}
+	return openState(key, value)
 }
 
 // DropReplica removes a replica and all its data, durably: a later replica of the same shard
@@ -273,10 +311,15 @@ func (db *DB) DropReplica(shard kv.ShardID) error {
 	if r := db.forget(shard); r != nil {
 		r.seal(ErrClosed)
 	}
-	if err := db.drop(shard); err != nil {
+	removed, err := db.drop(shard)
+	if err != nil {
 		return fmt.Errorf("store: dropping shard %s: %w", shard, err)
 	}
-	return db.eng.Flush() // even if it was dropped before: that flush may have failed
+	if err := db.eng.Flush(); err != nil { // even if it was dropped before: that flush may have failed
+		return err
+	}
+	db.cutOut(removed)
+	return nil
 }
 
 // forget removes a replica from the open ones and returns it, nil if it is not open.
@@ -289,17 +332,17 @@ func (db *DB) forget(shard kv.ShardID) *Replica {
 }
 
 // drop removes a replica's record and tables, if there are any.
-func (db *DB) drop(shard kv.ShardID) error {
+func (db *DB) drop(shard kv.ShardID) (removed []span, err error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	st, err := readState(db.eng, shard)
 	if errors.Is(err, engine.ErrNotFound) {
-		return nil
+		return nil, nil
 	}
 	b := db.eng.NewBatch(false)
 	b.Delete(stateKey(shard))
 	if err == nil {
-		err = db.deleteUnused(b, shard, st.layout)
+		removed, err = db.deleteUnused(b, shard, st.layout)
 	} else {
 		// A damaged record does not reveal where its tables are. Without the record, they are
 		// removed as unused when the database is next opened.
@@ -309,7 +352,7 @@ func (db *DB) drop(shard kv.ShardID) error {
 	if err == nil {
 		err = b.Commit()
 	}
-	return errors.Join(err, b.Close())
+	return removed, errors.Join(err, b.Close())
 }
 
 // Flush returns when everything applied before the call is on disk.

@@ -17,6 +17,7 @@
 //	0x02 space 'c' version key      change index: what each version changed, and what it superseded
 //	0x02 space 'd' escaped ^version  the records: every retained version of every key
 //	0x02 space 'x' expires key      keys that expire
+//	0x02 space 'e' 'i' 'k' 'v' …    leases and revisions of a keyspace: docs/internals/keyspaces.md
 //	0x03 shard                      marks a replica that its left neighbour has absorbed
 //
 // A replica's range is a list of pieces, each in one space; several replicas may
@@ -52,4 +53,7 @@
 //	S10 A transaction of a request is applied at most once while the request is remembered. A
 //	    single transaction is recognised by the request's identity, one of several by that and
 //	    its number in the request, however the request is split into parts.
+//	S11 Damaged data is replaced only by a complete image at or above the applied index, and is
+//	    cut out of the tables only when nothing refers to it (protocols.md rule 25: damaged states
+//	    are replaced in place).
 package store

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/faultfs"
+	"github.com/quorate-db/quorate/internal/testing/faultfs"
 	"github.com/quorate-db/quorate/store/engine"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// The sizes of a headCache: 20 MiB at most, for 500,000 keys.
+// The sizes of a headCache: 20 MiB at most, for 500,000 keys, and twice that with keyspaces.
 const (
 	headShares    = 16 // parts with a lock of their own
 	headWays      = 8  // slots that a key may be in
@@ -27,7 +27,9 @@ type headCache struct {
 type headShare struct {
 	mu    sync.Mutex
 	slots []headSlot
-	used  int
+	// revisions has an element for each slot, or is nil until a key of a keyspace is put.
+	revisions []revised
+	used      int
 }
 
 // headPlace is where a key is in the cache.
@@ -54,11 +56,16 @@ func (c *headCache) get(at headPlace, h *head) bool {
 	s := &c.shares[at.lo%headShares]
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, slot := range s.ways(at) {
-		if slot.headPlace == at {
-			h.version, h.expiresMs, h.valueLen = slot.version, slot.expiresMs, slot.valueLen
-			return true
+	first, ways := s.ways(at)
+	for i, slot := range ways {
+		if slot.headPlace != at {
+			continue
 		}
+		h.version, h.expiresMs, h.valueLen = slot.version, slot.expiresMs, slot.valueLen
+		if s.revisions != nil && s.revisions[first+i].revision != 0 {
+			h.revised = new(s.revisions[first+i])
+		}
+		return true
 	}
 	return false
 }
@@ -68,26 +75,37 @@ func (c *headCache) put(at headPlace, h *head) {
 	s := &c.shares[at.lo%headShares]
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.put(headSlot{headPlace: at, version: h.version, expiresMs: h.expiresMs, valueLen: h.valueLen})
+	s.put(headSlot{headPlace: at, version: h.version, expiresMs: h.expiresMs, valueLen: h.valueLen}, h.revisions())
 }
 
-// ways returns the slots that a key may be in.
-func (s *headShare) ways(key headPlace) []headSlot {
+// ways returns the slots that a key may be in, and the index of the first.
+func (s *headShare) ways(key headPlace) (int, []headSlot) {
 	if len(s.slots) == 0 {
-		return nil
+		return 0, nil
 	}
 	at := int(key.hi>>1) % (len(s.slots) / headWays) * headWays
-	return s.slots[at : at+headWays]
+	return at, s.slots[at : at+headWays]
 }
 
-func (s *headShare) put(one headSlot) {
+func (s *headShare) put(one headSlot, r revised) {
+	at := s.slotFor(one)
+	s.slots[at] = one
+	if s.revisions == nil && r.revision != 0 {
+		s.revisions = make([]revised, len(s.slots))
+	}
+	if s.revisions != nil {
+		s.revisions[at] = r
+	}
+}
+
+// slotFor returns the index of the key's slot, of a free one, or of one whose key is to be forgotten.
+func (s *headShare) slotFor(one headSlot) int {
 	for {
-		ways := s.ways(one.headPlace)
+		first, ways := s.ways(one.headPlace)
 		free := -1
 		for i := range ways {
 			if ways[i].headPlace == one.headPlace {
-				ways[i] = one
-				return
+				return first + i
 			}
 			if ways[i].hi == 0 {
 				free = i
@@ -95,25 +113,27 @@ func (s *headShare) put(one headSlot) {
 		}
 		switch {
 		case free >= 0:
-			ways[free] = one
 			s.used++
+			return first + free
 		case 2*s.used >= len(s.slots) && len(s.slots) < headSlotsMost:
 			s.grow()
-			continue
 		default:
-			ways[one.version%headWays] = one
+			return first + int(one.version%headWays)
 		}
-		return
 	}
 }
 
 func (s *headShare) grow() {
-	old := s.slots
-	s.used = 0
+	old, revisions := s.slots, s.revisions
+	s.used, s.revisions = 0, nil
 	s.slots = make([]headSlot, max(headSlotsMin, 2*len(old)))
-	for _, one := range old {
+	for i, one := range old {
+		var r revised
+		if revisions != nil {
+			r = revisions[i]
+		}
 		if one.hi != 0 {
-			s.put(one)
+			s.put(one, r)
 		}
 	}
 }

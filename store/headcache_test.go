@@ -19,6 +19,9 @@ func TestHeadCache(t *testing.T) {
 		for v := range 2 * keys {
 			key := random.Uint64N(keys)
 			h := head{version: kv.Version(v + 1), expiresMs: int64(v % 5), valueLen: int(v % 7)}
+			if v > keys/2 && v%3 == 0 {
+				h.revised = &revised{revision: int64(v), lease: int64(key)}
+			}
 			c.put(name(key), &h)
 			twin[key] = h
 		}
@@ -29,7 +32,7 @@ func TestHeadCache(t *testing.T) {
 				continue
 			}
 			found++
-			if got.version != want.version || got.expiresMs != want.expiresMs || got.valueLen != want.valueLen {
+			if got.version != want.version || got.expiresMs != want.expiresMs || got.valueLen != want.valueLen || got.revisions() != want.revisions() {
 				t.Fatalf("key %d: %+v, want %+v", key, got, want)
 			}
 		}

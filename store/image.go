@@ -25,6 +25,7 @@ type Image interface {
 // image implements Image by a snapshot of the engine.
 type image struct {
 	db *DB
+	of *Replica
 	st *state
 
 	mu   sync.Mutex
@@ -35,6 +36,14 @@ type image struct {
 // Image returns a view of the whole state for a snapshot, without copying it. The view keeps
 // its data on disk until it is closed; closing the DB closes it, too.
 func (r *Replica) Image() (Image, error) {
+	im, err := r.image()
+	if err != nil {
+		return nil, err
+	}
+	return im, nil
+}
+
+func (r *Replica) image() (*image, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failed != nil {
@@ -44,7 +53,7 @@ func (r *Replica) Image() (Image, error) {
 		return nil, asError(kv.OutcomeNone, "image", err)
 	}
 	defer r.db.leave()
-	im := &image{db: r.db, st: r.current.Load(), snap: r.db.eng.NewSnapshot()}
+	im := &image{db: r.db, of: r, st: r.current.Load(), snap: r.db.eng.NewSnapshot()}
 	r.db.images.add(im)
 	return im, nil
 }
@@ -52,19 +61,28 @@ func (r *Replica) Image() (Image, error) {
 func (im *image) Applied() kv.Applied { return im.st.applied }
 
 func (im *image) WriteTo(w io.Writer) (int64, error) {
+	f := newFrameWriter(w)
+	err := im.read(func() error { return writeImage(f, im.snap, im.st) })
+	return f.written, err
+}
+
+// read calls a function that reads the image's snapshot. An image is read once.
+func (im *image) read(do func() error) error {
 	if err := im.db.enter(); err != nil {
-		return 0, err
+		return err
 	}
 	defer im.db.leave()
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	if im.snap == nil || im.used {
-		return 0, errors.New("store: the image is closed or was written already")
+		return errors.New("store: the image is closed or was written already")
 	}
 	im.used = true
-	f := newFrameWriter(w)
-	err := writeImage(f, im.snap, im.st)
-	return f.written, err
+	err := do()
+	if im.of != nil {
+		im.of.noteDamage(err)
+	}
+	return err
 }
 
 // writeImage writes a replica as if it had one space and one home.
@@ -164,6 +182,18 @@ func (o *openImages) remove(im *image) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.all, im)
+}
+
+// touch reports whether an image may have keys in [start, end).
+func (o *openImages) touch(start, end []byte) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for im := range o.all {
+		if im.st.touches(start, end) {
+			return true
+		}
+	}
+	return false
 }
 
 // closeAll closes the remaining images.

@@ -22,6 +22,12 @@ const (
 	tableRequests  = 'r'
 	tableDecisions = 't'
 	tableExpiry    = 'x'
+
+	// Only keyspaces have these.
+	tableDeadlines = 'e'
+	tableLeases    = 'i'
+	tableAttached  = 'k'
+	tableRevisions = 'v'
 )
 
 const (

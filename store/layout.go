@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
@@ -74,7 +75,7 @@ func (p *layout) covers(start, end []byte) bool {
 
 // holds reports whether the piece has a key.
 func (c *piece) holds(key []byte) bool {
-	return bytes.Compare(key, c.start) >= 0 && (len(c.end) == 0 || bytes.Compare(key, c.end) < 0)
+	return kv.Span{Start: c.start, End: c.end}.Contains(key)
 }
 
 // clip returns the part of [start, end) that is in the piece.
@@ -131,7 +132,9 @@ func beforeKey(table byte) int {
 		return 0
 	case tableDecisions:
 		return len(requestAt{})
-	default: // tableChanges, tableExpiry
+	case tableDeadlines:
+		return 16
+	default:
 		return 8
 	}
 }

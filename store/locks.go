@@ -42,7 +42,7 @@ func (o openTxns) union(other openTxns) openTxns {
 
 // settled returns the last version at which nothing can change any more.
 func (s *state) settled() kv.Version {
-	if s.locked != 0 {
+	if s.locked != 0 && !s.isKeyspace() { // no lock in a keyspace writes (K3)
 		return s.locked - 1
 	}
 	return s.applied.LastVersion

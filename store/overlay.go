@@ -19,16 +19,18 @@ type head struct {
 	// content is the record as appendRecord made it, after room for a checksum; nil where only
 	// the engine has it. It is valid during one Apply call.
 	content []byte
+	revised *revised // in a keyspace
 }
 
 func (h *head) exists() bool { return h.version != 0 }
 
 // touched is a key in a transaction: what it was before, and what it is now.
 type touched struct {
-	key   []byte
-	base  *head // in applier.heads
-	now   head
-	dirty bool
+	key    []byte
+	base   *head // in applier.heads
+	now    head
+	dirty  bool
+	loaded int64 // OP_LOAD: the revision that the keyspace must reach
 	// elsewhere is what a decision says about the key, if another shard has locked it.
 	elsewhere *kvpb.LockedKey
 }
@@ -39,6 +41,12 @@ type overlay struct {
 	index map[string]*touched // only once the list is long
 	// ranges are those that the transaction has locked in other shards.
 	ranges []*kvpb.LockedKey
+
+	// In a keyspace:
+	leases   map[int64]*heldLease
+	held     map[*kvpb.Op]bool // whether the guards of a nested transaction held
+	compact  int64             // the compacted revision that it asks for
+	compared int               // keys in the ranges that it has compared
 }
 
 // overlayIndexFrom is the length from which the list has an index.
@@ -46,8 +54,7 @@ const overlayIndexFrom = 12
 
 func (o *overlay) reset() {
 	clear(o.list)
-	o.list = o.list[:0]
-	o.index, o.ranges = nil, nil
+	*o = overlay{list: o.list[:0]}
 }
 
 func (o *overlay) find(key []byte) *touched {
@@ -133,6 +140,10 @@ func (a *applier) seekHead(key []byte, h *head) error {
 		return err
 	}
 	h.version, h.expiresMs, h.valueLen = v, rec.expiresMs, len(rec.value)
+	if rec.revision != 0 {
+		r := rec.revised
+		h.revised = &r
+	}
 	if len(content) <= headContentMax {
 		h.content = append(append(a.arena.alloc(checksumBytes+len(content)), 0, 0, 0, 0), content...)
 	}
@@ -197,11 +208,22 @@ func (a *applier) put(t *touched, v kv.Version, expiresMs int64, contentType str
 	t.dirty = true
 }
 
+// putRevised is put for a key that has revisions, unless r is nil.
+func (a *applier) putRevised(t *touched, v kv.Version, expiresMs int64, contentType string, value []byte, r *revised) {
+	if r == nil {
+		a.put(t, v, expiresMs, contentType, value)
+		return
+	}
+	buf := a.arena.alloc(checksumBytes + revisedBytesMax + recordBytesMax(contentType, value))
+	content := appendRevised(append(buf, 0, 0, 0, 0), r, expiresMs, contentType, value)
+	t.now, t.dirty = head{version: v, expiresMs: expiresMs, valueLen: len(value), content: content, revised: r}, true
+}
+
 // setExpiry changes only when a key that exists expires. It keeps its version.
 func (a *applier) setExpiry(t *touched, expiresMs int64) error {
 	rec, err := a.record(t)
 	if err == nil {
-		a.put(t, t.now.version, expiresMs, string(rec.contentType), rec.value)
+		a.putRevised(t, t.now.version, expiresMs, string(rec.contentType), rec.value, t.now.revised)
 	}
 	return err
 }
@@ -221,18 +243,15 @@ func (a *applier) item(t *touched) (*kvpb.Item, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &kvpb.Item{
-		Key:         slices.Clone(t.key),
-		Value:       slices.Clone(rec.value),
-		Version:     uint64(t.now.version),
-		ContentType: string(rec.contentType),
-		ExpiresMs:   rec.expiresMs,
-	}, nil
+	return newItem(slices.Clone(t.key), t.now.version, rec), nil
 }
 
 // commitTxn writes the changes of a transaction at its version and reports whether there were
 // any. Changes of keys in other shards are added to the decision.
 func (a *applier) commitTxn(v kv.Version) bool {
+	if a.st.isKeyspace() {
+		a.revise(v)
+	}
 	wrote := false
 	for _, t := range a.txn.list {
 		if !t.dirty || !t.base.exists() && !t.now.exists() || t.keepsVersion() && t.now.expiresMs == t.base.expiresMs {
@@ -281,6 +300,8 @@ func (a *applier) write(t *touched, v kv.Version) {
 			a.count(t.key, -1, 0)
 		}
 	}
+	change.revision = st.ks.revision
+	st.churn.superseded += change.supersededBytes(t.key)
 	a.kbuf = indexKey(a.kbuf[:0], space, tableChanges, uint64(v), t.key)
 	a.vbuf = appendChange(append(a.vbuf[:0], 0, 0, 0, 0), change)
 	a.setSealed(a.kbuf, a.vbuf)

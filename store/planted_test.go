@@ -12,8 +12,11 @@ import (
 
 func TestPlanted(t *testing.T) {
 	planted.FindWith(t, map[planted.Fault]string{
-		planted.HeadsNotUpdated:  "TestCrashApply",
-		planted.HeadsOfAllSpaces: "TestCrashRestore",
+		planted.HeadsNotUpdated:       "TestCrashApply",
+		planted.HeadsOfAllSpaces:      "TestCrashRestore",
+		planted.KeyspaceSplits:        "TestKeyspaceStaysOneShard",
+		planted.KeyspaceWrittenAcross: "TestKeyspaceStaysOneShard",
+		planted.HorizonNotRounded:     "TestKeyspaceAgainstTwin",
 	})
 }
 

@@ -148,6 +148,7 @@ func (m *machine) genOps(t *rapid.T, n int) (ops []*kvpb.Op) {
 		op.Value = []byte(rapid.SampledFrom([]string{"", "1", "9223372036854775807", "x", string(make([]byte, 2000))}).Draw(t, "value"))
 		op.ContentType = rapid.SampledFrom([]string{"", "text/plain"}).Draw(t, "type")
 		op.TtlMs = rapid.SampledFrom([]int64{0, 0, 1, 1500, 60_000}).Draw(t, "ttl")
+		op.KeepExpiry = op.Kind != kvpb.OpKind_OP_TOUCH && rapid.Bool().Draw(t, "keep expiry")
 		op.Delta = rapid.SampledFrom([]int64{0, 1, -1, 5}).Draw(t, "delta")
 		if op.Kind == kvpb.OpKind_OP_DELETE_RANGE {
 			op.EndKey = rapid.SampledFrom([][]byte{nil, []byte("c0"), []byte("d"), []byte("y")}).Draw(t, "end")
@@ -159,6 +160,9 @@ func (m *machine) genOps(t *rapid.T, n int) (ops []*kvpb.Op) {
 }
 
 func (m *machine) genCommand(t *rapid.T) *kvpb.Command {
+	if rapid.IntRange(0, 19).Draw(t, "expire keys") == 0 {
+		return m.genExpireKeys(t)
+	}
 	if rapid.IntRange(0, 9).Draw(t, "sweep") == 0 {
 		return &kvpb.Command{Kind: kvpb.CommandKind_COMMAND_SWEEP, Sweep: &kvpb.SweepArgs{
 			ExpireBeforeMs:    max(0, m.log.nowMs+rapid.Int64Range(-2000, 2000).Draw(t, "expire")),
@@ -339,6 +343,7 @@ func (m *machine) refused(t *rapid.T, resp *kvpb.ReadResponse, at kv.Version, re
 
 // Scan compares a whole scan, page by page, with the twin.
 func (m *machine) Scan(t *rapid.T) {
+	m.one.sparse.always = true
 	bounds := append([]string{"", "a", "c", "c0", "z"}, testKeys...)
 	q := &kvpb.Scan{
 		Start:      []byte(rapid.SampledFrom(bounds).Draw(t, "start")),

@@ -38,6 +38,10 @@ func (a *applier) deleteRange(op *kvpb.Op, out *kvpb.OpResult, left *budget) err
 		limit = int(op.Limit)
 	}
 	limit = min(limit, left.deletes)
+	tooMany := errRangeFull
+	if op.Limit == 0 && a.st.isKeyspace() && a.st.owns(op.Key) {
+		limit, tooMany = max(kv.RevisionKeysMax-left.deleted, 0), errRevisionBig
+	}
 	end := op.EndKey
 	if len(end) == 0 {
 		end = a.st.desc.End
@@ -62,7 +66,7 @@ func (a *applier) deleteRange(op *kvpb.Op, out *kvpb.OpResult, left *budget) err
 		}
 		if int(out.Deleted) == limit {
 			if op.Limit == 0 {
-				return errRangeFull
+				return tooMany
 			}
 			out.More, out.Resume = true, key
 			break
@@ -70,7 +74,7 @@ func (a *applier) deleteRange(op *kvpb.Op, out *kvpb.OpResult, left *budget) err
 		t.remove()
 		out.Deleted++
 	}
-	left.deletes -= int(out.Deleted)
+	left.deletes, left.deleted = max(left.deletes-int(out.Deleted), 0), left.deleted+int(out.Deleted)
 	return nil
 }
 
@@ -133,10 +137,19 @@ func (a *applier) newestIn(start, end []byte) (newest kv.Version, err error) {
 	pieces := a.st.piecesIn(start, end)
 	for i := 0; i < len(pieces) && err == nil; i++ {
 		err = a.eachKey(&pieces[i], start, end, func(it engine.Iterator) (bool, error) {
+			newest = max(newest, versionOf(it.Key()))
+			if a.countLive {
+				value, err := it.Value()
+				if err != nil {
+					return false, err
+				}
+				if rec, err := openRecord(it.Key(), value); err != nil || rec.tombstone {
+					return true, err
+				}
+			}
 			if left--; left < 0 {
 				return false, errRangeBig
 			}
-			newest = max(newest, versionOf(it.Key()))
 			return true, nil
 		})
 	}
@@ -169,7 +182,7 @@ func (a *applier) changedIn(g *kvpb.Guard, v kv.Version) (newest kv.Version, err
 func (a *applier) withPending(keys [][]byte, start, end []byte) [][]byte {
 	added := false
 	for _, t := range a.txn.list {
-		inRange := bytes.Compare(t.key, start) >= 0 && (len(end) == 0 || bytes.Compare(t.key, end) < 0)
+		inRange := kv.Span{Start: start, End: end}.Contains(t.key)
 		if inRange && t.now.exists() && (!t.base.exists() || t.elsewhere != nil) {
 			keys = append(keys, t.key)
 			added = true

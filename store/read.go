@@ -20,6 +20,9 @@ func (r *Replica) Read(req *kvpb.ReadRequest) *kvpb.ReadResponse {
 		return failedRead(err)
 	}
 	defer r.db.leave()
+	if r.damage.Load() == &errDiffers {
+		return failedRead(errDiffers)
+	}
 	v, err := r.view()
 	if err != nil {
 		return r.corruptRead(err)
@@ -34,6 +37,7 @@ func (r *Replica) Read(req *kvpb.ReadRequest) *kvpb.ReadResponse {
 func (r *Replica) corruptRead(err error) *kvpb.ReadResponse {
 	if !errors.Is(err, ErrClosed) {
 		r.log.Error("read failed", "error", err)
+		r.noteDamage(err)
 	}
 	return failedRead(err)
 }
@@ -56,6 +60,7 @@ func (v view) read(req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
 		LastVersion:  uint64(v.settled()),
 		Locked:       uint64(v.locked),
 		NowMs:        v.applied.NowMs,
+		Keyspace:     v.keyspaceStatus(),
 		View:         uint64(max(v.applied.LastVersion, 1)), // a new shard has no version yet, and 0 means no view
 	}
 	at := kv.Version(req.At)
@@ -64,6 +69,12 @@ func (v view) read(req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
 	}
 	if refused := v.refuse(req, at, resp); refused {
 		return resp, v.explain(req, resp)
+	}
+	if refused, err := v.resolve(req, resp); refused || err != nil {
+		return resp, err
+	}
+	if resp.At != 0 {
+		at = kv.Version(resp.At)
 	}
 	if err := v.lockedGets(req, at, resp); err != nil || resp.Status != kvpb.Status_STATUS_OK {
 		return resp, err
@@ -85,6 +96,11 @@ func (v view) read(req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
 	}
 	if req.Tail != nil && resp.Status == kvpb.Status_STATUS_OK {
 		if err := v.tail(req.Tail, resp); err != nil {
+			return nil, err
+		}
+	}
+	if resp.Status == kvpb.Status_STATUS_OK {
+		if err := v.figures(req, at, resp); err != nil {
 			return nil, err
 		}
 	}
@@ -220,7 +236,7 @@ func (v view) rangeChangedSince(start, end []byte, since kv.Version) (changed bo
 			return false, errChecksum
 		}
 		looked++
-		if looked > changesMax || bytes.Compare(key, start) >= 0 && (len(end) == 0 || bytes.Compare(key, end) < 0) {
+		if looked > changesMax || (kv.Span{Start: start, End: end}).Contains(key) {
 			return true, nil
 		}
 	}
@@ -247,11 +263,11 @@ func (v view) changedSince(keys [][]byte, since kv.Version) (bool, error) {
 
 // newItem copies a record out of the engine's memory; it takes over the key.
 func newItem(key []byte, version kv.Version, rec record) *kvpb.Item {
-	return &kvpb.Item{
+	return rec.describe(&kvpb.Item{
 		Key:         key,
 		Value:       slices.Clone(rec.value),
 		Version:     uint64(version),
 		ContentType: string(rec.contentType),
 		ExpiresMs:   rec.expiresMs,
-	}
+	})
 }

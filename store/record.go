@@ -10,6 +10,8 @@ const (
 	recordPut       = 1
 	recordTombstone = 2
 	recordTouch     = 3 // only in the change index
+	// recordRevised is added to the kind in a keyspace. Then revisions follow the kind.
+	recordRevised = 0x10
 )
 
 // record is the content of one version of a key. Its slices alias what it was
@@ -19,12 +21,25 @@ type record struct {
 	expiresMs   int64 // 0 = never
 	contentType []byte
 	value       []byte
+	revised
 }
 
 // appendRecord appends the content of a put:
 // kind, uvarint expires, uvarint length, content type, value.
 func appendRecord(dst []byte, expiresMs int64, contentType string, value []byte) []byte {
-	dst = append(dst, recordPut)
+	return appendBody(append(dst, recordPut), expiresMs, contentType, value)
+}
+
+// appendRevised is appendRecord for a key of a keyspace.
+func appendRevised(dst []byte, r *revised, expiresMs int64, contentType string, value []byte) []byte {
+	dst = appendNumbers(append(dst, recordPut|recordRevised), r.revision, r.created, r.writes, r.lease, r.leaseTTLMs)
+	return appendBody(dst, expiresMs, contentType, value)
+}
+
+// revisedBytesMax bounds what appendRevised appends beyond appendRecord.
+const revisedBytesMax = 5 * binary.MaxVarintLen64
+
+func appendBody(dst []byte, expiresMs int64, contentType string, value []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(expiresMs))
 	dst = binary.AppendUvarint(dst, uint64(len(contentType)))
 	dst = append(dst, contentType...)
@@ -45,7 +60,14 @@ func decodeRecord(content []byte) (record, error) {
 	if kind == recordTombstone && len(rest) == 0 {
 		return record{tombstone: true}, nil
 	}
-	if kind != recordPut {
+	var r revised
+	if kind == recordPut|recordRevised {
+		f := fieldReader{rest: rest}
+		if f.numbers(&r.revision, &r.created, &r.writes, &r.lease, &r.leaseTTLMs); f.err != nil || r.revision == 0 {
+			return record{}, errChecksum
+		}
+		rest = f.rest
+	} else if kind != recordPut {
 		return record{}, errChecksum
 	}
 	expires, n := binary.Uvarint(rest)
@@ -58,7 +80,7 @@ func decodeRecord(content []byte) (record, error) {
 		return record{}, errChecksum
 	}
 	rest = rest[n:]
-	return record{expiresMs: int64(expires), contentType: rest[:size], value: rest[size:]}, nil
+	return record{expiresMs: int64(expires), contentType: rest[:size], value: rest[size:], revised: r}, nil
 }
 
 // openRecord checks and decodes the value of a data key.
@@ -77,6 +99,7 @@ type changeEntry struct {
 	touched     bool       // nothing was superseded: the key kept prevVersion
 	prevVersion kv.Version // 0: the key was absent
 	prevBytes   uint64     // of the superseded value
+	revision    int64      // of a keyspace after the change; 0 elsewhere
 }
 
 func appendChange(dst []byte, c changeEntry) []byte {
@@ -87,16 +110,28 @@ func appendChange(dst []byte, c changeEntry) []byte {
 	case c.touched:
 		kind = recordTouch
 	}
-	dst = append(dst, kind)
+	if c.revision != 0 {
+		dst = appendNumbers(append(dst, kind|recordRevised), c.revision)
+	} else {
+		dst = append(dst, kind)
+	}
 	dst = binary.AppendUvarint(dst, uint64(c.prevVersion))
 	return binary.AppendUvarint(dst, c.prevBytes)
 }
 
 func decodeChange(content []byte) (changeEntry, error) {
-	if len(content) < 3 || content[0] < recordPut || content[0] > recordTouch {
+	if len(content) < 3 || content[0]&^recordRevised < recordPut || content[0]&^recordRevised > recordTouch {
 		return changeEntry{}, errChecksum
 	}
-	c := changeEntry{deleted: content[0] == recordTombstone, touched: content[0] == recordTouch}
+	kind := content[0] &^ recordRevised
+	c := changeEntry{deleted: kind == recordTombstone, touched: kind == recordTouch}
+	if kind != content[0] {
+		revision, n := binary.Uvarint(content[1:])
+		if n <= 0 || revision == 0 {
+			return changeEntry{}, errChecksum
+		}
+		c.revision, content = int64(revision), content[n:] // what follows is at 1 again
+	}
 	v, n := binary.Uvarint(content[1:])
 	if n <= 0 {
 		return changeEntry{}, errChecksum

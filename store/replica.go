@@ -30,6 +30,11 @@ type Replica struct {
 	prepareView  atomic.Pointer[image]
 	frozenOnDisk atomic.Uint64
 
+	sparse sparseRanges
+
+	damage atomic.Pointer[error] // see Damage
+	pin    atomic.Pointer[pin]   // see DigestAt
+
 	mu      sync.Mutex // held by Apply and staged.Install throughout
 	applier applier    // guarded by mu; buffers that are used again
 	failed  error      // guarded by mu; why nothing can be applied any more
@@ -52,7 +57,7 @@ func (r *Replica) seal(err error) {
 
 func (r *Replica) sealLocked(err error) {
 	r.dropView()
-	if r.failed == nil {
+	if r.failed == nil || isCorrupt(r.failed) { // an image must not end the seal
 		r.failed = err
 	}
 	if r.epoch.Load()%2 == 0 {
@@ -139,7 +144,8 @@ func (r *Replica) publish(b engine.Batch, st *state) error {
 // the data that it describes.
 type view struct {
 	*state
-	it engine.Iterator // over the data table
+	it           engine.Iterator // over the data table
+	sparseRanges *sparseRanges
 }
 
 // view opens a view of the newest state (S4); its iterator must be closed.
@@ -152,7 +158,7 @@ func (r *Replica) view() (view, error) {
 			return view{}, err
 		}
 		if r.epoch.Load() == epoch {
-			return view{st, it}, nil
+			return view{st, it, &r.sparse}, nil
 		}
 		if err := it.Close(); err != nil {
 			return view{}, err
@@ -168,7 +174,7 @@ func (r *Replica) view() (view, error) {
 		return view{}, closeWith(it, err)
 	}
 	it.SetBounds(st.lower, st.upper)
-	return view{st, it}, nil
+	return view{st, it, &r.sparse}, nil
 }
 
 // seekState reads a shard's state record by an iterator whose bounds include it.

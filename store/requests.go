@@ -125,9 +125,9 @@ func (a *applier) remembered(r *kvpb.RequestID) (encoded []byte, done bool, err 
 func (a *applier) refuseIssued(q *kvpb.RequestID) *kvpb.Result {
 	now, floor := a.st.applied.NowMs, a.st.floors.requestFloor
 	switch {
-	case q.Fingerprint == 0 && q.IssuedMs < floor:
+	case !a.st.datedByShard(q) && q.IssuedMs < floor:
 		return requestTooOld(now)
-	case q.Fingerprint != 0 && (now < floor || max(now-q.IssuedMs, q.IssuedMs-now) > issuedApartMaxMs):
+	case a.st.datedByShard(q) && (now < floor || max(now-q.IssuedMs, q.IssuedMs-now) > issuedApartMaxMs):
 		return &kvpb.Result{
 			Status: kvpb.Status_STATUS_REQUEST_MISDATED,
 			Detail: "the request was issued too far from the shard's time",
@@ -225,7 +225,7 @@ func (a *applier) rememberAnswer(q *kvpb.RequestID, txn *kvpb.TxnResult, result 
 // remember keeps the result of a command under its request id.
 func (a *applier) remember(q *kvpb.RequestID, result []byte) {
 	id, date := idOf(q), q.IssuedMs
-	if q.Fingerprint != 0 {
+	if a.st.datedByShard(q) {
 		date = a.st.applied.NowMs
 	}
 	at := placeOfRequest(date, id, q.Fingerprint)

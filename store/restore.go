@@ -61,15 +61,17 @@ func (s *staged) Install() error {
 	r := s.r
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.failed != nil {
+	if r.failed != nil && !isCorrupt(r.failed) {
 		return asError(kv.OutcomeUnknown, "restore", r.failed)
 	}
+	r.db.installs.RLock()
+	defer r.db.installs.RUnlock()
 	if err := r.db.enter(); err != nil {
 		return asError(kv.OutcomeUnknown, "restore", err)
 	}
 	defer r.db.leave()
 	old := r.current.Load()
-	if err := newerThan(s.st, old); err != nil {
+	if err := r.accepts(s.st); err != nil {
 		return fmt.Errorf("shard %s: restore: %w", r.shard, err)
 	}
 	if err := closeWith(s.in, s.in.Commit()); err != nil {
@@ -79,6 +81,8 @@ func (s *staged) Install() error {
 		r.failed = err
 		return asError(kv.OutcomeUnknown, "restore", err)
 	}
+	r.failed = nil
+	r.damage.Store(nil)
 	r.applier = applier{} // what it kept was of the old state
 	r.dropView()
 	r.frozenOnDisk.Store(0)
@@ -91,8 +95,10 @@ func (s *staged) Install() error {
 	return nil
 }
 
-func newerThan(st, old *state) error {
-	if st.applied.Index <= old.applied.Index {
+// accepts returns an error unless the state of an image may replace the replica's.
+func (r *Replica) accepts(st *state) error {
+	old := r.current.Load()
+	if st.applied.Index < old.applied.Index || st.applied.Index == old.applied.Index && r.Damage() == nil {
 		return fmt.Errorf("%w: at index %d, applied %d", ErrImageOld, st.applied.Index, old.applied.Index)
 	}
 	return nil
@@ -118,7 +124,7 @@ func (r *Replica) stage(src io.Reader) (*staged, error) {
 	if st.desc.Shard != uint64(r.shard) {
 		return nil, fmt.Errorf("%w: it is of shard %d", ErrImageCorrupt, st.desc.Shard)
 	}
-	if err := newerThan(st, r.current.Load()); err != nil {
+	if err := r.accepts(st); err != nil {
 		return nil, err
 	}
 	space, homeSpace, err := r.db.spaces.allocatePair()
@@ -260,6 +266,11 @@ func (l *loader) count(content []byte) error {
 		l.expiring[1]++
 		_, user, ok := parseIndexKey(l.key)
 		if !ok || !l.st.owns(user) || len(content) > 0 {
+			return errChecksum
+		}
+		return nil
+	case tableDeadlines, tableLeases, tableAttached, tableRevisions:
+		if n := headerBytes + beforeKey(l.key[spaceBytes]); len(l.key) < n || !l.st.owns(l.key[n:]) {
 			return errChecksum
 		}
 		return nil

@@ -19,7 +19,7 @@ type scan struct {
 	req  *kvpb.Scan
 	resp *kvpb.ReadResponse
 
-	start, end []byte // the remaining range within the shard; an empty end has no bound
+	start, end []byte // the remaining range within the shard
 	done       bool   // the page is full, or there cannot be more
 	limit      int
 	limitBytes int
@@ -51,17 +51,39 @@ func (s *scan) run() error {
 	}
 	s.limit = pageLimit(s.req.Limit, kv.ScanItemsDefault, kv.ScanItemsMax)
 	s.limitBytes = pageLimit(s.req.LimitBytes, kv.ScanBytesMax, kv.ScanBytesMax)
-	pieces := s.piecesIn(s.start, s.end)
+	whole := kv.Span{Start: s.start, End: s.end}.Bounded()
+	s.end = whole.End
+	sparse, err := s.sparse(whole)
+	if err != nil {
+		return err
+	}
+	before, spans := stepsOf(s.it), sparse.spansAround(whole)
+	if s.req.Reverse {
+		slices.Reverse(spans)
+	}
+	for i := 0; i < len(spans) && !s.done; i++ {
+		if err := s.walk(spans[i]); err != nil {
+			return err
+		}
+	}
+	s.remember(whole, sparse, stepsOf(s.it)-before)
+	return nil
+}
+
+// walk adds the keys of a span that are in the remaining range, until the page is full.
+func (s *scan) walk(span kv.Span) error {
+	pieces := s.piecesIn(span.Start, span.End)
 	for i := range pieces {
 		c, walk := &pieces[i], s.forward
 		if s.req.Reverse {
 			c, walk = &pieces[len(pieces)-1-i], s.backward
 		}
 		// A common prefix that was folded may reach into this piece or over it.
-		if len(c.end) > 0 && bytes.Compare(s.start, c.end) >= 0 || len(s.end) > 0 && bytes.Compare(s.end, c.start) <= 0 {
+		start, end := c.clip(slices.MaxFunc([][]byte{span.Start, s.start}, bytes.Compare), slices.MinFunc([][]byte{span.End, s.end}, bytes.Compare))
+		if bytes.Compare(start, end) >= 0 {
 			continue
 		}
-		s.it.SetBounds(c.dataSpan(s.start, s.end))
+		s.it.SetBounds(c.dataSpan(start, end))
 		if err := walk(c.space); err != nil || s.done {
 			return err
 		}
@@ -248,12 +270,12 @@ func (s *scan) take(v visible) (folded []byte, full bool) {
 		s.resp.CommonPrefixes = append(s.resp.CommonPrefixes, folded)
 		return folded, false
 	}
-	item := &kvpb.Item{
+	item := v.rec.describe(&kvpb.Item{
 		Key:         slices.Clone(s.key),
 		Version:     uint64(v.version),
 		ContentType: string(v.rec.contentType),
 		ExpiresMs:   v.rec.expiresMs,
-	}
+	})
 	if !s.req.KeysOnly {
 		item.Value = slices.Clone(v.rec.value)
 	}

@@ -104,7 +104,7 @@ type shapeRun struct {
 var errRightOpened = errors.New("store: the right neighbour was opened meanwhile")
 
 func isShape(k kvpb.CommandKind) bool {
-	return k >= kvpb.CommandKind_COMMAND_SPLIT_PREPARE && k <= kvpb.CommandKind_COMMAND_REFUSE_ABSORB
+	return k >= kvpb.CommandKind_COMMAND_SPLIT_PREPARE && k <= kvpb.CommandKind_COMMAND_REFUSE_ABSORB || k == kvpb.CommandKind_COMMAND_KEYSPACE
 }
 
 // checkShape returns why a change can never be applied.
@@ -119,6 +119,10 @@ func checkShape(c *kvpb.Command, versions uint32) string {
 		return "a change of a range uses one version"
 	}
 	switch c.Kind {
+	case kvpb.CommandKind_COMMAND_KEYSPACE:
+		if err := kv.CheckKeyspace(s.Keyspace); err != nil && s.Keyspace != nil {
+			return kv.AsError(err).Detail
+		}
 	case kvpb.CommandKind_COMMAND_SPLIT_PREPARE:
 		return checkKey(s.SplitKey)
 	case kvpb.CommandKind_COMMAND_SPLIT:
@@ -166,13 +170,19 @@ func conflict(format string, args ...any) *kvpb.Result {
 	return &kvpb.Result{Status: kvpb.Status_STATUS_CONFLICT, Detail: fmt.Sprintf(format, args...)}
 }
 
-// changeShape applies COMMAND_SPLIT_PREPARE to COMMAND_REFUSE_ABSORB.
-func (a *applier) changeShape(c *kvpb.Command) (*kvpb.Result, error) {
+// changeShape applies COMMAND_SPLIT_PREPARE to COMMAND_REFUSE_ABSORB, and COMMAND_KEYSPACE.
+func (a *applier) changeShape(c *kvpb.Command, v kv.Version) (*kvpb.Result, error) {
 	if a.shape.seen {
 		return conflict("another change of the range is in the same entry"), nil
 	}
 	a.shape.seen = true
 	ch := c.Shape
+	switch c.Kind {
+	case kvpb.CommandKind_COMMAND_SPLIT_PREPARE, kvpb.CommandKind_COMMAND_FREEZE:
+		if a.st.isKeyspace() && !planted.On(planted.KeyspaceSplits) { // K1. A SPLIT or an ABSORB that was begun earlier has an older generation
+			return conflict("a keyspace neither splits nor merges"), nil
+		}
+	}
 	switch c.Kind {
 	case kvpb.CommandKind_COMMAND_FREEZE:
 		return a.freeze(ch), nil
@@ -187,6 +197,8 @@ func (a *applier) changeShape(c *kvpb.Command) (*kvpb.Result, error) {
 		return a.prepareSplit(ch)
 	case kvpb.CommandKind_COMMAND_SPLIT:
 		return a.split(ch)
+	case kvpb.CommandKind_COMMAND_KEYSPACE:
+		return a.changeKeyspace(ch, v)
 	case kvpb.CommandKind_COMMAND_ABSORB:
 		return a.absorb(ch)
 	default: // COMMAND_REFUSE_ABSORB; checkCommand refuses all others
@@ -297,7 +309,7 @@ func (a *applier) split(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 // childOf makes the state of a child, but for its homes.
 func (a *applier) childOf(ch *kvpb.ShapeChange, right counters) (*state, error) {
 	st := &a.st
-	child := &state{applied: st.applied, floors: st.floors, counters: right, openTxns: st.openTxns}
+	child := &state{applied: st.applied, floors: st.floors, counters: right, openTxns: st.openTxns, firstLevel: st.firstLevel}
 	child.applied.Index, child.applied.Term, child.applied.ConfigIndex = kv.ChildStartIndex, kv.ChildStartTerm, kv.ChildStartIndex
 	if planted.On(planted.ChildFromZero) {
 		child.applied.Index, child.applied.Term = 0, 0
@@ -305,6 +317,7 @@ func (a *applier) childOf(ch *kvpb.ShapeChange, right counters) (*state, error) 
 	child.applied.Config = bytes.Clone(ch.ChildConfig)
 	d := proto.Clone(ch.Child).(*kvpb.ShardDescriptor)
 	d.Generation, d.Start, d.End = st.desc.Generation+1, bytes.Clone(ch.SplitKey), st.desc.End
+	d.Keyspace = nil
 	if err := child.describe(d); err != nil {
 		return nil, err
 	}
@@ -371,6 +384,7 @@ func (a *applier) adopt(child *state) (bool, error) {
 	}
 	if adopted {
 		a.batch.Set(key, sealedState(nil, key, child))
+		db.shards[child.shard()] = true
 		return true, nil
 	}
 	for i := range child.pieces {

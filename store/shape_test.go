@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/quorate-db/quorate/internal/faultfs"
+	"github.com/quorate-db/quorate/internal/testing/faultfs"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/store/engine"

@@ -31,30 +31,33 @@ type spaceIDs struct {
 	bound uint64 // guarded by mu; ids below it are on disk as handed out
 }
 
-// openSpaceIDs reads the file at path; found reports whether it exists.
-func openSpaceIDs(fsys engine.FS, path string) (ids *spaceIDs, found bool, err error) {
-	ids = &spaceIDs{fs: fsys, path: path, next: 1, bound: 1}
+// openSpaceIDs reads the file at path. If it is missing or damaged, ids begin at 1.
+func openSpaceIDs(fsys engine.FS, path string) (*spaceIDs, error) {
+	ids := &spaceIDs{fs: fsys, path: path, next: 1, bound: 1}
 	f, err := fsys.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return ids, false, nil
+		return ids, nil
 	}
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	data, err := io.ReadAll(io.LimitReader(f, 64))
-	if cerr := f.Close(); err == nil {
-		err = cerr
+	if err := closeWith(f, err); err != nil {
+		return nil, err
 	}
-	if err != nil {
-		return nil, false, err
+	if len(data) == 12 && crc32.Checksum(data[:8], castagnoli) == binary.BigEndian.Uint32(data[8:]) {
+		ids.next = binary.BigEndian.Uint64(data)
+		ids.bound = ids.next
 	}
-	if len(data) != 12 || crc32.Checksum(data[:8], castagnoli) != binary.BigEndian.Uint32(data[8:]) {
-		return nil, false, fmt.Errorf("store: %s is damaged: %w", path, engine.ErrCorrupt)
-	}
-	ids.next = binary.BigEndian.Uint64(data)
-	ids.bound = ids.next
-	return ids, true, nil
+	return ids, nil
 }
+
+// lost reports whether no id is known to have been handed out. It is for Open, like continueAbove.
+func (ids *spaceIDs) lost() bool { return ids.bound == 1 }
+
+// continueAbove makes up for a lost file, given the highest id that holds a key or is referred to.
+// A higher one may have been used, but nothing is left of it.
+func (ids *spaceIDs) continueAbove(used uint64) { ids.next, ids.bound = used+1, used+1 }
 
 // allocatePair returns the ids of a space and of a later home.
 func (ids *spaceIDs) allocatePair() (space, homeSpace uint64, err error) {
@@ -122,7 +125,7 @@ func (db *DB) removeUnused(gone layout) error {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	b := db.eng.NewBatch(false)
-	err := db.deleteUnused(b, 0, gone)
+	_, err := db.deleteUnused(b, 0, gone)
 	if err == nil {
 		err = b.Commit()
 	}
@@ -132,27 +135,45 @@ func (db *DB) removeUnused(gone layout) error {
 // deleteUnused adds to b the removal of a dropped replica's data: spaces to which no record of
 // a shard other than except refers, and in other spaces the records in its pieces. Index
 // entries of those pieces stay until their space is removed, where no replica finds them (S8).
-// The caller holds mu.
-func (db *DB) deleteUnused(b engine.Batch, except kv.ShardID, gone layout) error {
+// It returns what it removes. The caller holds mu.
+func (db *DB) deleteUnused(b engine.Batch, except kv.ShardID, gone layout) (removed []span, err error) {
 	states, err := db.states()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	states = slices.DeleteFunc(states, func(s *state) bool { return s.desc.Shard == uint64(except) })
 	referred := referredSpaces(states)
+	remove := func(lower, upper []byte) {
+		b.DeleteRange(lower, upper)
+		removed = append(removed, span{lower, upper})
+	}
 	for i := range gone.pieces {
 		if c := &gone.pieces[i]; referred[c.space] {
-			b.DeleteRange(c.dataBounds())
+			remove(c.dataBounds())
 		} else {
-			b.DeleteRange(spacePrefix(nil, c.space), spacePrefix(nil, c.space+1))
+			remove(spacePrefix(nil, c.space), spacePrefix(nil, c.space+1))
 		}
 	}
 	for i := range gone.homes {
 		if id := gone.homes[i].space; !referred[id] {
-			b.DeleteRange(spacePrefix(nil, id), spacePrefix(nil, id+1))
+			remove(spacePrefix(nil, id), spacePrefix(nil, id+1))
 		}
 	}
-	return nil
+	return removed, nil
+}
+
+// cutOut frees the space of spans whose removal is on disk, without a compaction: on a busy node that takes
+// minutes, in which the disk may fill. It leaves to the Reclaimer what is small, or is in an open image.
+func (db *DB) cutOut(removed []span) {
+	v, ok := db.eng.(engine.Verifier)
+	for _, s := range removed {
+		if size, err := db.eng.RangeBytes(s.lower, s.upper); !ok || err != nil || size < wasteBytesMin || db.images.touch(s.lower, s.upper) {
+			continue
+		}
+		if err := v.Excise(engine.Damage{Start: s.lower, End: s.upper}, nil); err != nil {
+			db.log.Warn("the space of a dropped replica returns later", "error", engine.Brief(err))
+		}
+	}
 }
 
 // deleteGaps adds to b the removal of records that are in a used space but in no piece: a crash

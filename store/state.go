@@ -12,11 +12,12 @@ import (
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
-// stateFormat is the newest format of the state record. A state with locks or decisions has it, so
-// that a release that does not know them stops; others have stateFormatPlain.
+// The formats of the state record. A keyspace has stateFormatKeyspace, and another state with locks or
+// decisions has stateFormat, so that a release that does not know them stops.
 const (
-	stateFormat      = 3
-	stateFormatPlain = 2
+	stateFormatKeyspace = 4
+	stateFormat         = 3
+	stateFormatPlain    = 2
 )
 
 // state is a replica's own record beside its tables. A published state is immutable: apply
@@ -28,8 +29,11 @@ type state struct {
 	desc       *kvpb.ShardDescriptor // decoded; read-only
 	floors     floors
 	counters   counters
+	churn      churn
+	ks         keyspaceState
 	openTxns
 	shape
+	firstLevel bool // the rules of kv.Level1 still apply: see firstlevel.go
 }
 
 // floors only rise, except that a key with an early expiry lowers expireFrom, and that a merge
@@ -87,7 +91,7 @@ func (s *state) shard() kv.ShardID { return kv.ShardID(s.desc.Shard) }
 
 // owns reports whether a key is in the shard's range.
 func (s *state) owns(key []byte) bool {
-	return bytes.Compare(key, s.desc.Start) >= 0 && (len(s.desc.End) == 0 || bytes.Compare(key, s.desc.End) < 0)
+	return kv.ShardSpan(s.desc).Contains(key)
 }
 
 // appendState appends the format, the layout, numbers and blobs of a state;
@@ -97,6 +101,9 @@ func appendState(dst []byte, s *state, withPlacement bool) []byte {
 	if s.openTxns != (openTxns{}) {
 		format = stateFormat
 	}
+	if s.isKeyspace() {
+		format = stateFormatKeyspace
+	}
 	dst = append(dst, format)
 	if withPlacement {
 		dst = appendLayout(dst, &s.layout)
@@ -104,13 +111,23 @@ func appendState(dst []byte, s *state, withPlacement bool) []byte {
 	for _, n := range [...]uint64{
 		s.applied.Index, s.applied.Term, s.applied.ConfigIndex,
 		uint64(s.applied.LastVersion), uint64(s.applied.Ceiling), uint64(s.applied.NowMs),
-		uint64(s.floors.horizon), uint64(s.floors.collected), uint64(s.floors.requestFloor),
-		uint64(s.floors.changeFrom), uint64(s.floors.requestFrom), uint64(s.floors.expireFrom),
+		uint64(s.floors.horizon),
+	} {
+		dst = binary.AppendUvarint(dst, n)
+	}
+	if !s.firstLevel {
+		dst = binary.AppendUvarint(dst, uint64(s.floors.collected))
+	}
+	for _, n := range [...]uint64{
+		uint64(s.floors.requestFloor), uint64(s.floors.changeFrom), uint64(s.floors.requestFrom), uint64(s.floors.expireFrom),
 		uint64(s.counters.keys), uint64(s.counters.bytes),
 	} {
 		dst = binary.AppendUvarint(dst, n)
 	}
-	if format == stateFormat {
+	if format == stateFormatKeyspace {
+		dst = appendKeyspace(dst, &s.ks)
+	}
+	if format >= stateFormat {
 		dst = appendOpen(dst, &s.openTxns)
 	}
 	dst = appendShape(dst, &s.shape)
@@ -221,22 +238,29 @@ func (f *fieldReader) shape() (s shape) {
 	return s
 }
 
-// decodeState reads what appendState wrote; it copies.
-func decodeState(content []byte, withPlacement bool) (*state, error) {
-	if len(content) == 0 || content[0] != stateFormat && content[0] != stateFormatPlain {
+// decodeLayout is decodeState for one of the two layouts of the record.
+func decodeLayout(content []byte, withPlacement, firstLevel bool) (*state, error) {
+	if len(content) == 0 || content[0] < stateFormatPlain || content[0] > stateFormatKeyspace {
 		return nil, errors.New("store: state record: unknown format")
 	}
 	f := &fieldReader{rest: bytes.Clone(content[1:])}
-	s := &state{}
+	s := &state{firstLevel: firstLevel}
 	if withPlacement {
 		s.layout = f.layout()
 	}
 	s.applied.Index, s.applied.Term, s.applied.ConfigIndex = f.number(), f.number(), f.number()
 	s.applied.LastVersion, s.applied.Ceiling, s.applied.NowMs = kv.Version(f.number()), kv.Version(f.number()), int64(f.number())
-	s.floors.horizon, s.floors.collected, s.floors.requestFloor = kv.Version(f.number()), kv.Version(f.number()), int64(f.number())
+	s.floors.horizon = kv.Version(f.number())
+	if !firstLevel {
+		s.floors.collected = kv.Version(f.number())
+	}
+	s.floors.requestFloor = int64(f.number())
 	s.floors.changeFrom, s.floors.requestFrom, s.floors.expireFrom = kv.Version(f.number()), int64(f.number()), int64(f.number())
 	s.counters.keys, s.counters.bytes = int64(f.number()), int64(f.number())
-	if content[0] == stateFormat {
+	if content[0] == stateFormatKeyspace {
+		s.ks = f.keyspace()
+	}
+	if content[0] >= stateFormat {
 		s.locked, s.locks, s.decisions = kv.Version(f.number()), int64(f.number()), int64(f.number())
 	}
 	s.shape = f.shape()

@@ -70,10 +70,14 @@ func (db *DB) succeedLocked(ctx context.Context, s *Successor) (*state, error) {
 	if err != nil {
 		return nil, err
 	}
+	var only *state
 	for i, shard := range s.Of {
 		lost, err := readState(db.eng, shard)
 		if err != nil {
 			return nil, fmt.Errorf("shard %s: %w", shard, err)
+		}
+		if len(s.Of) == 1 {
+			only = lost
 		}
 		if i == 0 {
 			st.layout, st.floors, st.counters, st.openTxns = lost.layout, lost.floors, lost.counters, lost.openTxns
@@ -92,7 +96,7 @@ func (db *DB) succeedLocked(ctx context.Context, s *Successor) (*state, error) {
 	st.applied.Config = slices.Clone(s.Config)
 	st.applied.LastVersion, st.applied.Ceiling = s.After, s.After
 	st.floors.horizon, st.floors.collected = s.After, s.After
-	return st, nil
+	return st, st.recoverKeyspace(only)
 }
 
 // narrow drops the keys outside of the descriptor's range: the replica may be older than a split of

@@ -21,18 +21,26 @@ const (
 // versions, as far as its bound allows. Floors rise at once, even where the work
 // below them is not finished, so nothing is ever seen half collected.
 func (a *applier) sweep(args *kvpb.SweepArgs, v kv.Version) (*kvpb.Result, error) {
+	if len(args.ExpireKeys) > 0 {
+		return &kvpb.Result{Status: kvpb.Status_STATUS_OK}, a.expireKeys(args.ExpireKeys, args.ExpireBeforeMs, v)
+	}
 	left := sweepItemsDefault
 	if args.MaxItems > 0 {
 		left = int(min(args.MaxItems, sweepItemsMax))
 	}
 	f := &a.st.floors
 	f.requestFloor = max(f.requestFloor, args.RequestFloorMs)
-	f.horizon = max(f.horizon, min(kv.Version(args.RetainFromVersion), a.st.settled()))
 	if err := a.forget(args.Forget); err != nil {
 		return nil, err
 	}
-	var more [3]bool
+	var more [5]bool
 	var err error
+	if more[3], err = a.raiseHorizon(min(kv.Version(args.RetainFromVersion), a.st.settled()), left); err != nil {
+		return nil, err
+	}
+	if more[4], err = a.sweepDropped(v, &left); err != nil {
+		return nil, err
+	}
 	if more[0], err = a.sweepExpired(args.ExpireBeforeMs, v, &left); err != nil {
 		return nil, err
 	}
@@ -42,7 +50,7 @@ func (a *applier) sweep(args *kvpb.SweepArgs, v kv.Version) (*kvpb.Result, error
 	if more[2], err = a.sweepVersions(&left); err != nil {
 		return nil, err
 	}
-	return &kvpb.Result{Status: kvpb.Status_STATUS_OK, More: more[0] || more[1] || more[2]}, nil
+	return &kvpb.Result{Status: kvpb.Status_STATUS_OK, More: more != [len(more)]bool{}}, nil
 }
 
 // due is an index entry for a sweep to process. It owns its slices.
@@ -166,7 +174,8 @@ func (a *applier) sweepVersions(left *int) (more bool, err error) {
 		if change.prevVersion != 0 && !change.touched {
 			a.kbuf = dataKey(a.kbuf[:0], space, d.key, change.prevVersion)
 			a.batch.Delete(a.kbuf)
-			a.count(d.key, 0, -int64(len(d.key))-int64(change.prevBytes))
+			a.count(d.key, 0, -change.supersededBytes(d.key))
+			a.st.churn.swept += change.supersededBytes(d.key)
 		}
 		if change.deleted {
 			a.kbuf = dataKey(a.kbuf[:0], space, d.key, kv.Version(d.n))
@@ -190,7 +199,7 @@ type SweepPolicy struct {
 
 // SweepCommand returns the command that removes what is due at nowMs, and whether anything is.
 // It reads the head of three indexes and may be called every second. The command uses one
-// version.
+// version. In a keyspace it may be the COMMAND_KEYSPACE that ends a recovery or a drop.
 func (r *Replica) SweepCommand(nowMs int64, p SweepPolicy) (*kvpb.Command, bool) {
 	if err := r.db.enter(); err != nil {
 		return nil, false
@@ -205,8 +214,11 @@ func (r *Replica) SweepCommand(nowMs int64, p SweepPolicy) (*kvpb.Command, bool)
 	if v.frozen.index != 0 {
 		return nil, false
 	}
+	if c := v.nextStage(); c != nil {
+		return c, true
+	}
 	args := &kvpb.SweepArgs{MaxItems: p.MaxItems, Forget: p.Forget}
-	any := len(p.Forget) > 0
+	any := len(p.Forget) > 0 || v.stage() == kvpb.KeyspaceStage_STAGE_DROPPING
 	first := func(sources []source, table byte, from, below uint64) bool {
 		if below <= from || err != nil {
 			return false
@@ -223,9 +235,12 @@ func (r *Replica) SweepCommand(nowMs int64, p SweepPolicy) (*kvpb.Command, bool)
 		first(v.homeSources(tableByIssued), tableByIssued, uint64(v.floors.requestFrom), uint64(floor)) {
 		args.RequestFloorMs = floor
 	}
-	if from := nowMs - p.History.Milliseconds(); p.History > 0 && from > 0 {
+	if from := nowMs - max(p.History.Milliseconds(), v.desc.Keyspace.GetHistoryMs()); p.History > 0 && from > 0 && err == nil {
 		horizon := min(kv.VersionAt(from), v.settled())
-		if first(v.indexSources(tableChanges), tableChanges, uint64(v.floors.changeFrom), uint64(horizon)) {
+		var kept rounded
+		kept, err = roundHorizon(sameView{v.it}, v.state, horizon, 1)
+		if len(kept.rows) > 0 || first(v.indexSources(tableChanges), tableChanges, uint64(v.floors.changeFrom), uint64(kept.horizon)) {
+			any = true
 			args.RetainFromVersion = uint64(horizon)
 		}
 	}

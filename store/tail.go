@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 
@@ -22,6 +21,7 @@ const (
 func (v view) tail(t *kvpb.Tail, resp *kvpb.ReadResponse) (err error) {
 	settled := v.settled()
 	resp.Through = max(t.After, uint64(settled))
+	resp.ThroughRevision = v.ks.revision
 	if kv.Version(t.After) < v.floors.collected {
 		resp.Status, resp.Through = kvpb.Status_STATUS_VERSION_TOO_OLD, uint64(v.floors.collected)
 		resp.Detail = fmt.Sprintf("changes up to version %d were collected", v.floors.collected)
@@ -35,18 +35,19 @@ func (v view) tail(t *kvpb.Tail, resp *kvpb.ReadResponse) (err error) {
 		return err
 	}
 	defer func() { err = closeWith(m, err) }()
-	left, last := int(t.LimitBytes), uint64(0)
+	left, last, revision := int(t.LimitBytes), uint64(0), int64(0)
 	for looked, ok := 0, m.First(); ok; looked, ok = looked+1, m.Next() {
 		version, key, parsed := parseIndexKey(m.Key())
 		if !parsed {
 			return errChecksum
 		}
 		if version != last && looked > 0 && (left <= 0 || looked >= changesMax) {
-			resp.Through = last
+			resp.Through, resp.ThroughRevision = last, revision
 			return nil
 		}
 		last = version
-		if bytes.Compare(key, t.Start) < 0 || len(t.End) > 0 && bytes.Compare(key, t.End) >= 0 {
+		wanted := kv.Span{Start: t.Start, End: t.End}.Contains(key)
+		if !wanted && !v.isKeyspace() {
 			continue
 		}
 		content, err := m.content()
@@ -57,8 +58,8 @@ func (v view) tail(t *kvpb.Tail, resp *kvpb.ReadResponse) (err error) {
 		if err != nil {
 			return err
 		}
-		if entry.touched && !t.Touches {
-			continue // the key kept its version
+		if revision = entry.revision; !wanted || entry.touched && !t.Touches {
+			continue
 		}
 		c, err := v.change(entry, slices.Clone(key), kv.Version(version), t.KeysOnly)
 		if err != nil {
@@ -66,6 +67,12 @@ func (v view) tail(t *kvpb.Tail, resp *kvpb.ReadResponse) (err error) {
 		}
 		resp.Changes = append(resp.Changes, c)
 		left -= changeBytes + len(key) + len(c.Item.Value)
+		if t.Previous && entry.prevVersion != 0 && !entry.touched && int(entry.prevBytes) <= left {
+			if c.PreviousItem, err = v.get(key, dataKey(nil, v.spaceOf(key), key, entry.prevVersion)); err != nil {
+				return err
+			}
+			left -= changeBytes + len(key) + int(entry.prevBytes)
+		}
 	}
 	return m.Error()
 }
@@ -75,7 +82,7 @@ func (v view) tail(t *kvpb.Tail, resp *kvpb.ReadResponse) (err error) {
 func (v view) change(entry changeEntry, key []byte, version kv.Version, keysOnly bool) (c *kvpb.Change, err error) {
 	c = &kvpb.Change{Deleted: entry.deleted, Touched: entry.touched, Previous: uint64(entry.prevVersion)}
 	if entry.deleted || keysOnly {
-		c.Item = &kvpb.Item{Key: key, Version: uint64(version)}
+		c.Item = &kvpb.Item{Key: key, Version: uint64(version), Revision: entry.revision}
 		return c, nil
 	}
 	written := version

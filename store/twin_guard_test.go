@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -45,10 +46,9 @@ func (w *twin) holds(g *kvpb.Guard, v kv.Version) (bool, kv.Version, kvpb.Status
 func (w *twin) unchanged(g *kvpb.Guard, v kv.Version) (bool, kv.Version, kvpb.Status) {
 	var newest kv.Version
 	horizon, since := w.horizon, kv.Version(g.Versions[0])
-	for key, h := range w.keys {
-		if own, foreign := w.open.hidden[key]; foreign {
-			h = own
-		}
+	own := maps.Clone(w.keys)
+	maps.Copy(own, w.open.hidden)
+	for key, h := range own {
 		if key >= string(g.Key) && key < string(g.EndKey) && len(h) > 0 {
 			newest = max(newest, h[len(h)-1].version)
 		}

@@ -317,6 +317,9 @@ func (w *twin) op(op *kvpb.Op, v kv.Version) (*kvpb.OpResult, kvpb.Status) {
 	if op.TtlMs > 0 {
 		expires = w.now + op.TtlMs
 	}
+	if op.KeepExpiry && exists {
+		expires = cur.expires
+	}
 	switch op.Kind {
 	case kvpb.OpKind_OP_PUT:
 		w.set(key, twinVersion{version: v, value: string(op.Value), contentType: op.ContentType, expires: expires})
@@ -381,66 +384,6 @@ func twinItem(key string, tv twinVersion) *kvpb.Item {
 		Key: []byte(key), Value: []byte(tv.value), Version: uint64(tv.version),
 		ContentType: tv.contentType, ExpiresMs: tv.expires,
 	}
-}
-
-func (w *twin) sweep(args *kvpb.SweepArgs, v kv.Version) *kvpb.Result {
-	left := int(cmp.Or(args.MaxItems, 1000))
-	w.requestFloor = max(w.requestFloor, args.RequestFloorMs)
-	w.horizon = max(w.horizon, min(kv.Version(args.RetainFromVersion), w.settled()))
-	w.forget(args.Forget)
-	res := &kvpb.Result{Status: kvpb.Status_STATUS_OK}
-
-	type expiring struct {
-		at  int64
-		key string
-	}
-	var due []expiring
-	for _, k := range w.sorted() {
-		if cur, ok := w.newest(k); ok && cur.expires != 0 && cur.expires <= args.ExpireBeforeMs {
-			due = append(due, expiring{cur.expires, k})
-		}
-	}
-	slices.SortStableFunc(due, func(a, b expiring) int { return cmp.Compare(a.at, b.at) })
-	n := min(left, len(due))
-	left -= n
-	res.More = n < len(due) && !slices.ContainsFunc(due[:n], func(d expiring) bool { return w.lockOn(d.key) })
-	slices.SortFunc(due[:n], func(a, b expiring) int { return cmp.Compare(a.key, b.key) })
-	for _, d := range due[:n] {
-		if w.lockOn(d.key) {
-			continue
-		}
-		cur, _ := w.newest(d.key)
-		w.changes = append(w.changes, twinChange{version: v, key: d.key, deleted: true, prev: cur.version})
-		w.set(d.key, twinVersion{version: v, deleted: true})
-	}
-
-	var old []*twinRequest
-	for _, q := range w.requests {
-		if q.id.IssuedMs < w.requestFloor {
-			old = append(old, q)
-		}
-	}
-	slices.SortFunc(old, func(a, b *twinRequest) int {
-		return cmp.Or(cmp.Compare(a.id.IssuedMs, b.id.IssuedMs), cmp.Compare(a.id.Hi, b.id.Hi),
-			cmp.Compare(a.id.Lo, b.id.Lo), cmp.Compare(a.id.Fingerprint, b.id.Fingerprint))
-	})
-	n = min(left, len(old))
-	left -= n
-	res.More = res.More || n < len(old)
-	for _, q := range old[:n] {
-		w.requests = slices.DeleteFunc(w.requests, func(r *twinRequest) bool { return r == q })
-	}
-
-	n = 0
-	below := min(w.horizon, w.settled()+1)
-	for n < len(w.changes) && w.changes[n].version < below && n < left {
-		w.collect(w.changes[n])
-		w.collected = max(w.collected, w.changes[n].version)
-		n++
-	}
-	w.changes = w.changes[n:]
-	res.More = res.More || len(w.changes) > 0 && w.changes[0].version < below
-	return res
 }
 
 // collect removes what a change superseded, and the change's own tombstone.

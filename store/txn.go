@@ -21,6 +21,7 @@ const rangeKeysMax = 10 * kv.OpsMax
 type budget struct {
 	bytes   int // of values that OP_GET answers
 	deletes int // of keys by OP_DELETE_RANGE
+	deleted int // keys that it has removed so far; a keyspace has its own limit
 }
 
 func newBudget() budget { return budget{bytes: kv.CommandBytesMax, deletes: rangeDeletesMax} }
@@ -29,6 +30,7 @@ func newBudget() budget { return budget{bytes: kv.CommandBytesMax, deletes: rang
 // a failure of the replica.
 type refusal struct {
 	status kvpb.Status
+	reason kvpb.Reason
 	detail string
 }
 
@@ -36,13 +38,13 @@ func (r *refusal) Error() string { return r.detail }
 
 // The refusals; all but the last leave the transaction free to be corrected.
 var (
-	errNotNumber = &refusal{kvpb.Status_STATUS_CONFLICT, "the value is not a decimal 64-bit integer"}
-	errOverflow  = &refusal{kvpb.Status_STATUS_CONFLICT, "the sum does not fit 64 bits"}
-	errRangeFull = &refusal{kvpb.Status_STATUS_CONFLICT, "the range has more than " + strconv.Itoa(kv.OpsMax) + " keys: delete smaller ranges, or without atomic"}
-	errForgotten = &refusal{kvpb.Status_STATUS_VERSION_TOO_OLD, "unchanged_since is too old to tell: read the range again and send the version of that read"}
-	errUnreached = &refusal{kvpb.Status_STATUS_BAD_COMMAND, "unchanged_since is not the version of a read of the range: its shard has not reached it yet"}
-	errRangeBig  = &refusal{kvpb.Status_STATUS_BAD_COMMAND, "unchanged_since: the range has more than " + strconv.Itoa(rangeKeysMax) + " keys: name smaller ranges"}
-	errAnswerBig = &refusal{kvpb.Status_STATUS_BAD_COMMAND, "the values that are asked for exceed " + strconv.Itoa(kv.CommandBytesMax) + " bytes"}
+	errNotNumber = &refusal{status: kvpb.Status_STATUS_CONFLICT, detail: "the value is not a decimal 64-bit integer"}
+	errOverflow  = &refusal{status: kvpb.Status_STATUS_CONFLICT, detail: "the sum does not fit 64 bits"}
+	errRangeFull = &refusal{status: kvpb.Status_STATUS_CONFLICT, detail: "the range has more than " + strconv.Itoa(kv.OpsMax) + " keys: delete smaller ranges, or without atomic"}
+	errForgotten = &refusal{status: kvpb.Status_STATUS_VERSION_TOO_OLD, detail: "unchanged_since is too old to tell: read the range again and send the version of that read"}
+	errUnreached = &refusal{status: kvpb.Status_STATUS_BAD_COMMAND, detail: "unchanged_since is not the version of a read of the range: its shard has not reached it yet"}
+	errRangeBig  = &refusal{status: kvpb.Status_STATUS_BAD_COMMAND, detail: "unchanged_since: the range has more than " + strconv.Itoa(rangeKeysMax) + " keys: name smaller ranges"}
+	errAnswerBig = &refusal{status: kvpb.Status_STATUS_BAD_COMMAND, detail: "the values that are asked for exceed " + strconv.Itoa(kv.CommandBytesMax) + " bytes"}
 )
 
 // transaction applies one transaction, whole or not at all. An error means that
@@ -54,6 +56,18 @@ func (a *applier) transaction(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.Tx
 
 // evaluate is transaction over an overlay that may hold keys of other shards.
 func (a *applier) evaluate(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnResult, error) {
+	before := a.st.ks.revision
+	res, err := a.guardAndRun(t, v, left)
+	if err == nil {
+		res.Revision, res.Revised = a.st.ks.revision, a.st.isOpen() && a.st.ks.revision != before
+	}
+	return res, err
+}
+
+func (a *applier) guardAndRun(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnResult, error) {
+	if no := a.accepts(t); no != nil {
+		return refused(no, v)
+	}
 	res := &kvpb.TxnResult{Status: kvpb.Status_STATUS_OK, CommittedVersion: uint64(v)}
 	failed, current, err := a.guards(t.Guards, v)
 	if err != nil {
@@ -69,13 +83,14 @@ func (a *applier) evaluate(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnRe
 		ops = t.Otherwise
 	}
 	after := *left
-	slab := make([]kvpb.OpResult, len(ops))
-	res.Ops = make([]*kvpb.OpResult, len(ops))
-	for i, op := range ops {
-		res.Ops[i] = &slab[i]
-		if err := a.op(op, v, &slab[i], &after); err != nil {
-			return refused(err, v)
-		}
+	if err = a.choose(ops, v); err == nil {
+		res.Ops, err = a.run(ops, v, &after)
+	}
+	if err == nil {
+		err = a.settle()
+	}
+	if err != nil {
+		return refused(err, v)
 	}
 	*left = after
 	if a.commitTxn(v) {
@@ -84,13 +99,25 @@ func (a *applier) evaluate(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnRe
 	return res, nil
 }
 
+// run evaluates the operations of a branch.
+func (a *applier) run(ops []*kvpb.Op, v kv.Version, left *budget) ([]*kvpb.OpResult, error) {
+	slab, out := make([]kvpb.OpResult, len(ops)), make([]*kvpb.OpResult, len(ops))
+	for i, op := range ops {
+		out[i] = &slab[i]
+		if err := a.op(op, v, out[i], left); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
 // refused returns the result of a transaction that ends with a refusal. It returns any other error.
 func refused(err error, v kv.Version) (*kvpb.TxnResult, error) {
 	var no *refusal
 	if !errors.As(err, &no) {
 		return nil, err
 	}
-	return &kvpb.TxnResult{Status: no.status, Detail: no.detail, CommittedVersion: uint64(v)}, nil
+	return &kvpb.TxnResult{Status: no.status, Reason: no.reason, Detail: no.detail, CommittedVersion: uint64(v)}, nil
 }
 
 // guards returns the index of the first guard that does not hold and its key's current version,
@@ -120,6 +147,8 @@ func (a *applier) guards(guards []*kvpb.Guard, v kv.Version) (failed int, curren
 
 func (a *applier) holds(g *kvpb.Guard, t *touched) (bool, error) {
 	switch g.Kind {
+	case kvpb.GuardKind_GUARD_COMPARE:
+		return a.compare(g, t)
 	case kvpb.GuardKind_GUARD_EXISTS:
 		return t.now.exists(), nil
 	case kvpb.GuardKind_GUARD_ABSENT:
@@ -157,6 +186,9 @@ func (a *applier) op(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget
 	if op.Kind == kvpb.OpKind_OP_DELETE_RANGE {
 		return a.deleteRange(op, out, left)
 	}
+	if op.Kind >= kvpb.OpKind_OP_TXN && op.Kind != kvpb.OpKind_OP_LOAD {
+		return a.keyspaceOp(op, v, out, left)
+	}
 	t, err := a.touch(op.Key)
 	if err != nil {
 		return err
@@ -164,8 +196,12 @@ func (a *applier) op(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget
 	out.Found, out.PreviousVersion = t.now.exists(), uint64(t.now.version)
 	switch op.Kind {
 	case kvpb.OpKind_OP_PUT:
-		out.ExpiresMs = a.expiry(op.TtlMs)
-		a.put(t, v, out.ExpiresMs, op.ContentType, op.Value)
+		if out.ExpiresMs = a.expiry(op.TtlMs); op.KeepExpiry && t.now.exists() {
+			out.ExpiresMs = t.now.expiresMs
+		}
+		return a.store(op, t, v, out, op.ContentType, op.Value)
+	case kvpb.OpKind_OP_LOAD:
+		return a.load(op, t, v, out)
 	case kvpb.OpKind_OP_DELETE:
 		if t.now.exists() {
 			t.remove()
@@ -174,6 +210,9 @@ func (a *applier) op(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget
 	case kvpb.OpKind_OP_ADD:
 		return a.add(op, t, v, out)
 	case kvpb.OpKind_OP_TOUCH:
+		if t.now.revisions().lease != 0 {
+			return errKeyLeased
+		}
 		if t.now.exists() {
 			out.ExpiresMs = a.expiry(op.TtlMs)
 			err = a.setExpiry(t, out.ExpiresMs)
@@ -225,7 +264,7 @@ func (a *applier) add(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult)
 		return err
 	}
 	expires, contentType := a.expiry(op.TtlMs), op.ContentType
-	if op.TtlMs == 0 {
+	if op.TtlMs == 0 || op.KeepExpiry && t.now.exists() {
 		expires = rec.expiresMs
 	}
 	if contentType == "" {
@@ -236,6 +275,5 @@ func (a *applier) add(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult)
 		return errOverflow
 	}
 	out.Number, out.ExpiresMs = sum, expires
-	a.put(t, v, expires, contentType, strconv.AppendInt(nil, sum, 10))
-	return nil
+	return a.store(op, t, v, out, contentType, strconv.AppendInt(nil, sum, 10))
 }

@@ -1,8 +1,10 @@
 package store
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 )
 
 // walk visits everything that a replica holds, checked, in a fixed order: that of
@@ -17,7 +19,7 @@ func walk(src iterSource, p *layout, visit func(local, value []byte) error) erro
 			return err
 		}
 	}
-	for _, table := range [...]byte{tableLocks, tableDecisions, tableExpiry} {
+	for _, table := range [...]byte{tableDeadlines, tableLeases, tableAttached, tableLocks, tableDecisions, tableRevisions, tableExpiry} {
 		if err := walkMerged(src, p.indexSources(table), table, visit); err != nil {
 			return err
 		}
@@ -30,12 +32,32 @@ func walk(src iterSource, p *layout, visit func(local, value []byte) error) erro
 	return nil
 }
 
+// walkBytes is how much of a piece one iterator reads. An iterator keeps all tables of its time on the disk,
+// also those that compactions have replaced, and a snapshot does not.
+const walkBytes = 4 << 20
+
+var errWalkPaused = errors.New("the walk continues with another iterator")
+
 func walkPiece(src iterSource, c *piece, visit func(local, value []byte) error) error {
-	it, err := src.NewIter(c.dataBounds())
-	if err != nil {
-		return err
+	lower, upper := c.dataBounds()
+	for {
+		it, err := src.NewIter(lower, upper)
+		if err != nil {
+			return err
+		}
+		read := 0
+		err = visitAll(it, func(local, value []byte) error {
+			if read >= walkBytes {
+				lower = bytes.Clone(it.Key())
+				return errWalkPaused
+			}
+			read += len(local) + len(value)
+			return visit(local, value)
+		})
+		if !errors.Is(err, errWalkPaused) {
+			return err
+		}
 	}
-	return visitAll(it, visit)
 }
 
 func walkMerged(src iterSource, sources []source, table byte, visit func(local, value []byte) error) error {
@@ -77,10 +99,14 @@ func visitAll(it forward, visit func(local, value []byte) error) (err error) {
 // digestFormat is hashed first, so that digests of different makes never agree.
 const digestFormat = "quorate digest 2\n"
 
-// digest returns the SHA-256 of the logical state: the range, the last version and time, the
+func (v view) digest() ([]byte, error) {
+	return digestOf(sameView{v.it}, v.state, func(int) error { return nil })
+}
+
+// digestOf returns the SHA-256 of the logical state: the range, the last version and time, the
 // floors, a pending split or merge, and every record, change, lock, decision, expiry and request
 // id. It leaves out where data is stored, and Raft's own bookkeeping.
-func (v view) digest() ([]byte, error) {
+func digestOf(src iterSource, v *state, pace func(bytes int) error) ([]byte, error) {
 	h := sha256.New()
 	h.Write([]byte(digestFormat))
 	var buf []byte
@@ -104,11 +130,15 @@ func (v view) digest() ([]byte, error) {
 	if v.openTxns != (openTxns{}) {
 		h.Write(appendOpen(nil, &v.openTxns))
 	}
+	if k := v.desc.Keyspace; k != nil {
+		blob([]byte(k.Name))
+		h.Write(appendKeyspace(appendNumbers(nil, int64(k.Stage), k.QuotaBytes, k.DefaultTtlMs, k.HistoryMs), &v.ks))
+	}
 	h.Write(appendShape(nil, &v.shape))
-	err := walk(sameView{v.it}, &v.layout, func(local, value []byte) error {
+	err := walk(src, &v.layout, func(local, value []byte) error {
 		blob(local)
 		blob(value[checksumBytes:])
-		return nil
+		return pace(len(local) + len(value))
 	})
 	return h.Sum(nil), err
 }
@@ -125,5 +155,6 @@ func (r *Replica) Digest() ([]byte, error) {
 		return nil, err
 	}
 	sum, err := v.digest()
+	r.noteDamage(err)
 	return sum, closeWith(v.it, err)
 }

@@ -8,14 +8,19 @@ QUORATE_ENDPOINT lists the nodes, separated by commas. All their keys are delete
 import contextlib
 import datetime
 import io
+import multiprocessing
 import os
 import pathlib
 import pickle
 import re
 import socket
+import tempfile
 import threading
+import time
 import unittest
+import unittest.mock
 import urllib.parse
+import warnings
 
 import quorate
 
@@ -55,6 +60,150 @@ class Test(unittest.TestCase):
         self.assertEqual(self.db.get("k", at=first).value, b"1")
         self.assertTrue(self.db.delete("k", if_match=second))
 
+    def test_empty_conditions(self):
+        self.db.put("k", "old")
+        for empty in 0, "", b"", False:
+            self.assertRaises(ValueError, self.db.put, "k", "new", if_match=empty)
+            self.assertRaises(ValueError, self.db.delete, "k", if_match=empty)
+            self.assertRaises(ValueError, self.db.touch, "k", 1, if_match=empty)
+            self.assertRaises(ValueError, self.db.put, "k", "new", idempotency_key=empty)
+            self.assertRaises(ValueError, quorate.Client, ENDPOINTS, fence=empty)
+        self.assertRaises(ValueError, self.db.delete_range, start="a", end=[])
+        for empty in 0, "", None:
+            for write in self.db.txn, self.db.batch:
+                self.assertRaisesRegex(quorate.Error, "invalid", write, [{"op": "delete", "key": "k", "if_match": empty}])
+        item = self.db.get("k")
+        self.assertEqual((item.value, item.expires), (b"old", None))
+
+    def test_fork(self):
+        """Children neither use nor end the connections and the lock of their parent."""
+        def child(key):
+            for _ in range(100):
+                assert self.db.get(key).value == key.encode()
+            lock.release()
+            self.db.close()
+
+        for key in "abcd":
+            self.db.put(key, key)
+        with self.db.lock("lock", ttl="1h") as lock, warnings.catch_warnings():
+            warnings.simplefilter("ignore", DeprecationWarning)  # of a fork with threads
+            children = [multiprocessing.get_context("fork").Process(target=child, args=key) for key in "abcd"]
+            for process in children:
+                process.start()
+            for process in children:
+                process.join()
+            self.assertEqual([process.exitcode for process in children], [0] * 4)
+            lock.put("a", "still held")
+
+    def test_generators(self):
+        self.db.put("b", "taken")
+        results = self.db.batch({"op": "put", "key": key, "value": "1", "if_absent": True} for key in "ab")
+        self.assertEqual([type(result) for result in results], [dict, quorate.ConditionFailed])
+        done = self.db.txn(iter(()), if_=iter([{"key": "a", "exists": False}]), else_=({"op": "get", "key": k} for k in "ab"))
+        self.assertEqual([result["value"] for result in done.results], [b"1", b"taken"])
+
+        def copy(get):
+            value = get("a").value
+            if value == b"1":
+                self.db.put("a", "2")  # another client, between the read and the write
+            yield {"op": "put", "key": "copy", "value": value}
+
+        self.assertEqual(len(self.db.transact(copy).results), 1)
+        self.assertEqual(self.db.get("copy").value, b"2")
+
+    def test_token_is_not_shown(self):
+        with quorate.Client(ENDPOINTS, **{**ACCESS, "token": (ACCESS["token"] or "") + "\r\n"}) as db:
+            db.put("k", "v")
+        for token in "qrt_secret\nmore", "qrt_secret\u2026":
+            with self.assertRaises(ValueError) as caught:
+                quorate.Client(ENDPOINTS, token=token)
+            self.assertNotIn("secret", repr(caught.exception))
+
+    def test_environment(self):
+        with quorate.Client(" , ".join(ENDPOINTS), **ACCESS) as db:
+            db.put("k", "v")
+        with tempfile.NamedTemporaryFile("w") as file:
+            print(ACCESS["token"] or "", file=file, flush=True)
+            variables = {"QUORATE_TOKEN": "", "QUORATE_TOKEN_FILE": file.name, "QUORATE_TIMEOUT": "1m", "QUORATE_FENCE": 'lock="1"'}
+            with unittest.mock.patch.dict(os.environ, variables), quorate.Client() as db:
+                self.assertEqual(db.get("k").value, b"v")
+                self.assertRaises(quorate.FenceLost, db.put, "k", "w")
+                with quorate.Client(ENDPOINTS, **ACCESS) as other:  # might be another cluster
+                    other.put("k", "w")
+        with unittest.mock.patch.dict(os.environ, QUORATE_FENCE=""):
+            self.assertRaises(ValueError, quorate.Client)
+
+    def test_durations(self):
+        for ttl, hours in (datetime.timedelta(days=1), 24), ("1h", 1), ("1w2d1.5h30m", 218), (7200.0, 2):
+            self.db.put("k", "v", ttl=ttl)
+            self.db.batch([{"op": "put", "key": "op", "value": "v", "ttl": ttl}])
+            for key in "k", "op":
+                left = self.db.get(key).expires - datetime.datetime.now(datetime.timezone.utc)
+                self.assertEqual(round(left.total_seconds() / 3600), hours)
+        self.assertRaises(quorate.NotFound, self.db.get, "missing", wait="100ms")
+        for wrong in "", "1", "1x", "h", "-1h", "1h\n":
+            self.assertRaises(ValueError, self.db.put, "k", "v", ttl=wrong)
+
+    def test_lock(self):
+        key = b'jobs/"night", \xff%'
+        with self.db.lock(key, ttl="1h", value="me") as first:
+            first.put("out", "1")
+            self.assertEqual((first.held, self.db.get(key).value), (True, b"me"))
+            self.assertRaises(quorate.ConditionFailed, self.db.lock, key)
+            self.assertRaises(quorate.ConditionFailed, self.db.lock, key, wait=0.1)
+            timer = threading.Timer(0.3, first.release)
+            timer.start()
+            second = self.db.lock(key, ttl="1h", wait="1h")
+            timer.join()
+        self.assertGreater(second.version, first.version)
+        self.assertRaises(quorate.FenceLost, first.put, "out", "late")
+        self.assertFalse(first.held)
+        with self.assertRaises(KeyError), second:
+            inner = second.lock("inner", ttl="1h")
+            self.db.delete(key)
+            self.assertRaises(quorate.FenceLost, inner.put, "out", "late")
+            self.assertRaises(quorate.FenceLost, inner.release)
+            raise KeyError("not hidden by the loss of the lock")
+        self.assertEqual(self.db.get("out").value, b"1")
+
+    def test_lock_is_renewed_until_it_is_lost(self):
+        with self.assertRaisesRegex(quorate.FenceLost, "before it was released"), self.db.lock("lock", ttl=6) as lock:
+            expires = self.db.get("lock").expires
+            while self.db.get("lock").expires == expires:
+                time.sleep(0.05)
+            self.db.put("lock", "another holder")
+            self.assertTrue(lock.lost.wait(60))
+        self.assertEqual(self.db.get("lock").value, b"another holder")
+
+    def test_query(self):
+        for key in b"a", b"z\xff/1", b"z\xff/2", b"z\xff/3":
+            self.db.put(key, key)
+        first = {"prefix": b"z\xff", "limit": 2}
+        (found, missing), (page, folded) = self.db.query(["a", "b"], [first, {"prefix": "z", "delimiter": "/"}])
+        self.assertEqual((found.value, found.version, missing), (b"a", self.db.get("a").version, None))
+        self.assertEqual([item.value for item in page.items], [b"z\xff/1", b"z\xff/2"])
+        self.assertEqual(folded, ([], [b"z\xff/"], None))
+        rest, = self.db.query(ranges=[{**first, "cursor": page.next}]).ranges
+        self.assertEqual(([item.key for item in rest.items], rest.next), ([b"z\xff/3"], None))
+        self.db.put("a", "new")
+        self.assertEqual(self.db.query(["a"], at=found.version).gets[0].value, b"a")
+        self.assertRaises(TypeError, self.db.query, "abc")
+
+    def test_failed_guard(self):
+        with self.assertRaises(quorate.ConditionFailed) as caught:
+            self.db.txn([{"op": "delete", "key": "k"}], if_=[{"key": "k", "exists": False}, {"key": "k", "at_least": 1}])
+        self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).failed_guard, 1)
+
+    def test_watch_initial(self):
+        for key in "a/1", "m/1", "z/1":
+            self.db.put(key, b"\xff")
+        watch = self.db.watch(prefix=["a/", "z/"], initial=True)
+        self.assertEqual([(c["key"], c["value"]) for c in next(watch)[0]], [(b"a/1", b"\xff"), (b"z/1", b"\xff")])
+        self.db.delete("z/1")
+        changes = next(changes for changes, _ in watch if changes)
+        self.assertEqual([(c["type"], c["key"]) for c in changes], [("delete", b"z/1")])
+        self.assertEqual(next(self.db.watch(prefix="none/", initial=True))[0], [])
+
     def test_expiry(self):
         self.db.put("k", "v", ttl=3600)
         left = self.db.get("k").expires - datetime.datetime.now(datetime.timezone.utc)
@@ -69,6 +218,23 @@ class Test(unittest.TestCase):
         with self.assertRaises(quorate.NotFound):
             while True:
                 self.db.get("k")
+
+    def test_keep_expiry(self):
+        self.db.add("n", ttl="1h", keep_expiry=True)
+        expires = self.db.get("n").expires
+        self.assertIsNotNone(expires)
+        self.db.add("n", ttl="2h", keep_expiry=True)
+        self.db.put("n", "5", keep_expiry=True)
+        self.db.txn([{"op": "add", "key": "n", "delta": 1, "ttl": "2h", "keep_expiry": True}])
+        item = self.db.get("n")
+        self.assertEqual((item.value, item.expires), (b"6", expires))
+
+    def test_watch_of_another_cluster(self):
+        _, since = next(self.db.watch())
+        self.db.put("k", "v")
+        next(self.db.watch(since, cluster=self.db.cluster))
+        with self.assertRaisesRegex(quorate.Error, "cursor_expired"):
+            next(self.db.watch(since, cluster="1" * len(self.db.cluster)))
 
     def test_fence(self):
         lock = self.db.put("lock", "me")

@@ -100,7 +100,7 @@ func TestFollowOutlivesSilence(t *testing.T) {
 	s := n.start(t, "shards merge 2 --timeout 100ms")
 	s.talk.await(t, "merge shard 2: waiting for its turn (0/3)")
 	n.admin.Fail(&kv.Error{Code: kv.CodeUnavailable, Detail: "no meta leader"}, 1<<30)
-	s.talk.await(t, "no answer (unavailable: no meta leader); the operation goes on")
+	s.talk.await(t, "no response (unavailable: no meta leader); the operation continues")
 	n.admin.Fail(nil, 0)
 	n.admin.Stall(false)
 	if code := <-s.code; code != exitOK {

@@ -24,7 +24,7 @@ func auditCommand(env lookupEnv) *cobra.Command {
 		Use:   "audit",
 		Short: "List denied and administrative requests",
 		Long: `List denied and administrative requests from the audit logs of all nodes, oldest first.
-Requires a token with the admin role. Nodes that do not answer are named on standard
+Requires a token with the admin role. Nodes that do not respond are named on standard
 error.`,
 		Example: "  quorate audit --last 20\n  quorate audit --since 1h --node db2\n  quorate audit --since 2026-11-29T00:00:00Z --last 0 -o json",
 		Args:    cobra.NoArgs,

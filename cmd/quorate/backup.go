@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
@@ -23,11 +24,16 @@ func backupCommand(env lookupEnv) *cobra.Command {
 		Use:   "backup TARGET",
 		Short: "Back up all keys",
 		Long: `Write all keys, as they were at one moment, to a new backup. The cluster continues to serve.
-Settings and tokens are not included. A token needs the role reader on all keys.
+Keyspaces and placement rules are included, settings and tokens are not. A token needs the
+role reader on all keys.
 
 TARGET is a directory, https://host/path of a server with WebDAV, or s3://bucket/prefix.
-Buckets need AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, if they are not Amazon's,
+Buckets use the credentials of AWS's tools: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a
+profile, a web identity or the machine's role. Other stores than Amazon's need
 AWS_ENDPOINT_URL. The password of https://user@host/path is in QUORATE_BACKUP_PASSWORD.
+
+--keep counts and removes only this cluster's backups. If the target has backups of
+another cluster, the command prints a warning and leaves them alone.
 
 Old versions are read, so the backup must end within the setting history.
 
@@ -45,7 +51,7 @@ longer than the setting history, it begins again with all keys.`,
 			if err != nil {
 				return err
 			}
-			return f.withClient(func(c *client.Client) error {
+			return f.withOneCluster(cmd.Context(), func(c *client.Client) error {
 				if !follow {
 					return f.backup(cmd, c, t, backup.Retention(keep))
 				}
@@ -62,7 +68,7 @@ longer than the setting history, it begins again with all keys.`,
 	cmd.Flags().BoolVar(&follow, "follow", false, "keep running, and write all changes too")
 	cmd.Flags().Var((*spanFlag)(&baseEvery), "base-every", "with --follow: write all keys again after this time; 0s = only when needed")
 	cmd.Flags().Var(&keep, "keep", "remove all but this many of the newest backups, or what is not needed to restore the last days, such as 7d")
-	cmd.AddCommand(backupListCommand(env), backupVerifyCommand(env))
+	cmd.AddCommand(backupListCommand(env), backupVerifyCommand(env), backupRemoveCommand(env))
 	return cmd
 }
 
@@ -80,8 +86,16 @@ func (f *clientFlags) backup(cmd *cobra.Command, c *client.Client, t backup.Targ
 	if err := c.NoteBackup(cmd.Context()); err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the cluster does not know of this backup, and may report that it is missing: %v\n", err)
 	}
+	keep.Cluster = b.Cluster
 	if err := backup.Prune(cmd.Context(), t, keep); err != nil {
 		return fmt.Errorf("the backup is complete, but an older one was not removed: %w", err)
+	}
+	all, err := backup.List(cmd.Context(), t)
+	if err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the backup is complete, but others cannot be read: %v\n", err)
+	}
+	if warning := backup.Others(all, b.Cluster); warning != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), warning)
 	}
 	return f.showBackup(cmd.OutOrStdout(), b)
 }
@@ -116,6 +130,7 @@ func (r *retentionFlag) Type() string { return "number|duration" }
 
 func backupListCommand(env lookupEnv) *cobra.Command {
 	f := clientFlags{env: env, output: formatTable}
+	var cluster string
 	cmd := &cobra.Command{
 		Use:   "list TARGET",
 		Short: "List backups",
@@ -132,20 +147,62 @@ They differ if changes were archived with 'quorate backup --follow'.`,
 			if all == nil && bad != nil {
 				return bad
 			}
-			t, docs := table{heading: backupHeading}, make([]map[string]any, len(all))
-			for i, b := range all {
-				docs[i] = addBackup(&t, b)
+			if cluster != "" {
+				all = slices.DeleteFunc(all, func(b *backup.Backup) bool { return b.Cluster != cluster })
 			}
-			return errors.Join(f.show(cmd.OutOrStdout(), docs, t), bad)
+			if slices.ContainsFunc(all, func(b *backup.Backup) bool { return b.Cluster != all[0].Cluster }) {
+				fmt.Fprintf(cmd.ErrOrStderr(), "%s has backups of several clusters: restore and verify need --cluster\n", target)
+			}
+			return errors.Join(f.showBackups(cmd.OutOrStdout(), all), bad)
 		},
 	}
 	cmd.Flags().VarP(&f.output, "output", "o", "output format")
+	cmd.Flags().StringVar(&cluster, "cluster", "", "list only the backups of the cluster with this id")
+	return cmd
+}
+
+func backupRemoveCommand(env lookupEnv) *cobra.Command {
+	f := clientFlags{env: env, output: formatTable}
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "remove TARGET CLUSTER",
+		Short: "Remove all backups of one cluster",
+		Long: `Remove all backups and archived changes of one cluster from a target, for example after
+its data was restored into a new cluster. CLUSTER is an id from 'quorate backup list'.
+The command shows the backups and asks before it removes them.`,
+		Example: "  quorate backup remove /srv/backup dbdf937fe1c7ea01936445495bef0841",
+		Args:    cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			target, err := f.backupTarget(args[0])
+			if err != nil {
+				return err
+			}
+			err = backup.Remove(cmd.Context(), target, args[1], func(all []*backup.Backup) error {
+				if err := f.showBackups(cmd.OutOrStdout(), all); err != nil || yes {
+					return err
+				}
+				fmt.Fprint(cmd.ErrOrStderr(), "These backups will be removed for good. Type yes to go on: ")
+				answer, err := readLine(cmd.Context(), cmd.InOrStdin(), "nothing was removed")
+				if err == nil && answer != "yes" {
+					err = errors.New("not confirmed: nothing was removed (answer yes, or use --yes)")
+				}
+				return err
+			})
+			if err == nil {
+				fmt.Fprintf(cmd.ErrOrStderr(), "removed the backups of cluster %s\n", args[1])
+			}
+			return err
+		},
+	}
+	cmd.Flags().VarP(&f.output, "output", "o", "output format")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	return cmd
 }
 
 func backupVerifyCommand(env lookupEnv) *cobra.Command {
 	f := clientFlags{env: env, output: formatTable}
 	var maxAge time.Duration
+	var cluster string
 	var at pastFlag
 	cmd := &cobra.Command{
 		Use:   "verify TARGET",
@@ -155,7 +212,7 @@ print what it holds. Exit code 1 if anything is missing or damaged.`,
 		Example: "  quorate backup verify /srv/backup --max-age 25h",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			b, err := f.openBackup(cmd, args[0], at)
+			b, err := f.openBackup(cmd, args[0], cluster, at)
 			if err != nil {
 				return err
 			}
@@ -169,16 +226,25 @@ print what it holds. Exit code 1 if anything is missing or damaged.`,
 			if err := f.showBackup(cmd.OutOrStdout(), b); err != nil {
 				return err
 			}
-			if age := time.Since(b.Taken()); maxAge > 0 && age > maxAge {
-				return fmt.Errorf("the backup is older than %s", kv.Duration(maxAge))
-			}
-			return nil
+			return checkAge(time.Since(b.Taken()), maxAge)
 		},
 	}
 	cmd.Flags().VarP(&f.output, "output", "o", "output format")
+	cmd.Flags().StringVar(&cluster, "cluster", "", "id of the cluster whose backup to check, if the target has several")
 	cmd.Flags().Var(&at, "at", "check what it takes to restore this moment")
 	cmd.Flags().Var((*spanFlag)(&maxAge), "max-age", "exit with 1 if the backup, or the latest change in it, is older, such as 25h or 8d")
 	return cmd
+}
+
+// checkAge returns an error unless a backup is known to be younger than limit; 0 = any age will do.
+func checkAge(age, limit time.Duration) error {
+	switch {
+	case limit > 0 && age > limit:
+		return fmt.Errorf("the backup is older than %s", kv.Duration(limit))
+	case limit > 0 && age < -time.Minute:
+		return fmt.Errorf("the backup's age is unknown: its time is %s ahead of this machine's clock", kv.Duration(-age.Round(time.Second)))
+	}
+	return nil
 }
 
 func (f *clientFlags) backupTarget(name string) (backup.Target, error) {
@@ -188,17 +254,25 @@ func (f *clientFlags) backupTarget(name string) (backup.Target, error) {
 	})
 }
 
-func (f *clientFlags) openBackup(cmd *cobra.Command, target string, at pastFlag) (*backup.Backup, error) {
+func (f *clientFlags) openBackup(cmd *cobra.Command, target, cluster string, at pastFlag) (*backup.Backup, error) {
 	t, err := f.backupTarget(target)
 	if err != nil {
 		return nil, err
 	}
-	return backup.Open(cmd.Context(), t, kv.Version(at.versionFlag))
+	return backup.OpenCluster(cmd.Context(), t, cluster, kv.Version(at.versionFlag))
 }
 
 func (f *clientFlags) showBackup(w io.Writer, b *backup.Backup) error {
 	t := table{heading: backupHeading}
 	return f.show(w, addBackup(&t, b), t)
+}
+
+func (f *clientFlags) showBackups(w io.Writer, all []*backup.Backup) error {
+	t, docs := table{heading: backupHeading}, make([]map[string]any, len(all))
+	for i, b := range all {
+		docs[i] = addBackup(&t, b)
+	}
+	return f.show(w, docs, t)
 }
 
 var backupHeading = []string{"FROM", "TO", "AGE", "VERSION", "KEYS", "DATA", "ON DISK", "CLUSTER"}
@@ -218,6 +292,7 @@ func restoreCommand(env lookupEnv) *cobra.Command {
 	var f clientFlags
 	var k keyFlag
 	var o backup.Order
+	var cluster string
 	var at pastFlag
 	cmd := &cobra.Command{
 		Use:   "restore TARGET",
@@ -225,9 +300,13 @@ func restoreCommand(env lookupEnv) *cobra.Command {
 		Long: `Check the newest backup in a target, and write its keys to a cluster with any number of
 nodes and shards. Keys that have expired since are left out.
 
+Placement rules are restored first, which needs the role admin. A rule that the cluster
+refuses is printed as a warning, and its keys are restored all the same.
+
 The result is the latest state that the backup has. --at restores an earlier one: any, if
 changes were archived with 'quorate backup --follow', and otherwise the VERSION of a backup
-in 'quorate backup list'.
+in 'quorate backup list'. If the target has backups of several clusters, choose one with
+--cluster.
 
 The cluster, or the part of it with --prefix, must be empty. --existing keep writes only
 keys that do not exist, and --existing replace also overwrites the others. Keys that the
@@ -246,15 +325,16 @@ named: a newer backup may have been taken of the unfinished result.`,
 			if err := k.decodeAll(&o.Prefix); err != nil {
 				return err
 			}
-			b, err := f.openBackup(cmd, args[0], at)
+			b, err := f.openBackup(cmd, args[0], cluster, at)
 			if err != nil {
 				return err
 			}
-			return f.withClient(func(c *client.Client) error { return f.restore(cmd, c, b, o) })
+			return f.withOneCluster(cmd.Context(), func(c *client.Client) error { return f.restore(cmd, c, b, o) })
 		},
 	}
 	f.addTo(cmd, env, formatTable)
 	k.addTo(cmd)
+	cmd.Flags().StringVar(&cluster, "cluster", "", "id of the cluster whose backup to restore, if the target has several")
 	cmd.Flags().Var(&at, "at", "restore the state of this version or time, or of a time ago, such as 5m")
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "restore only keys that begin with this")
 	cmd.Flags().StringVar((*string)(&o.Existing), "existing", "", "what to do with keys that exist: keep or replace (default: restore nothing if there are any)")
@@ -263,10 +343,24 @@ named: a newer backup may have been taken of the unfinished result.`,
 
 func (f *clientFlags) restore(cmd *cobra.Command, c *client.Client, b *backup.Backup, o backup.Order) error {
 	var p backup.Progress
-	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the state of %s (--at %s)\n", b.Taken().Local().Format(time.DateTime), b.Through)
+	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the state of %s (--cluster %s --at %s)\n", b.Taken().Local().Format(time.DateTime), b.Cluster, b.Through)
+	var warnings []string
+	o.Refused = func(rule client.Rule, err error) {
+		warnings = append(warnings, fmt.Sprintf("warning: rule %s (prefix %q, zones %q, leader zones %q, copies %d) was not restored: %s",
+			shown(rule.Name), rule.Prefix, rule.Zones, rule.LeaderZones, rule.Copies, shown(err.Error())))
+	}
 	stop := showKeys(cmd.ErrOrStderr(), "restoring", &p)
 	got, err := b.Restore(cmd.Context(), c, o, &p)
 	stop()
+	for _, warning := range warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), warning)
+	}
+	if got.KeyspacesKept > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "keyspaces that were open already and stay as they are: %d\n", got.KeyspacesKept)
+	}
+	if got.Rules+got.RulesRefused > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "restored %d of %d placement rules; 'quorate rules' lists them\n", got.Rules, got.Rules+got.RulesRefused)
+	}
 	if err != nil && cmd.Context().Err() != nil {
 		err = errors.New("interrupted")
 	}
@@ -274,7 +368,7 @@ func (f *clientFlags) restore(cmd *cobra.Command, c *client.Client, b *backup.Ba
 	case errors.Is(err, backup.ErrKeysExist):
 		return fmt.Errorf("%w: to continue an interrupted restore, use --existing keep and its --at; to overwrite them, --existing replace", err)
 	case err != nil && got.Written > 0:
-		return fmt.Errorf("%w\n%d keys were restored before; --existing keep --at %s continues", err, got.Written, b.Through)
+		return fmt.Errorf("%w\n%d keys were restored before; --existing keep --cluster %s --at %s continues", err, got.Written, b.Cluster, b.Through)
 	case err != nil:
 		return err
 	}

@@ -41,7 +41,7 @@ Workloads:
 All keys look like k~bench/V93GvQJww6, spread over all shards. They are removed
 afterwards, except with --keep and --no-load; 'quorate bench clean' removes them then.
 
-Each client sends its next operation when the one before has been answered (a
+Each client sends its next operation when the one before has completed (a
 closed loop). While the cluster stalls, nothing is sent, so percentiles leave out
 what would have waited: look at the largest gap between two successes as well.`,
 		Example:   "  quorate bench put --clients 64 --duration 10s\n  quorate bench a --keys 100000 -o json\n  quorate bench load --keys 1000000",
@@ -95,6 +95,9 @@ func (f *benchFlags) addTo(cmd *cobra.Command, env lookupEnv) {
 	flags.Uint64Var(&f.cfg.Seed, "seed", 1, "random seed for keys and values")
 	flags.BoolVar(&f.shardsAware, "shards-aware", false, "send each operation to the node that leads its key's shard")
 	flags.BoolVar(&f.retry, "retry", false, "let the client retry; otherwise each failure counts")
+	flags.Bool("net-http", false, "")
+	deprecate(flags, "net-http", "it has no effect")
+	cmd.PreRun = func(cmd *cobra.Command, _ []string) { warnOfDeprecated(cmd) }
 }
 
 func workloadNames() []string {

@@ -227,8 +227,7 @@ func (n *canaryNode) badSecrets(t *testing.T, root string) {
 	}
 }
 
-// TestNoFlagTakesASecret: other users can see command lines, including those with which dev
-// starts its nodes.
+// TestNoFlagTakesASecret: other users can see command lines.
 func TestNoFlagTakesASecret(t *testing.T) {
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {
@@ -245,14 +244,4 @@ func TestNoFlagTakesASecret(t *testing.T) {
 	}
 	env := func(string) (string, bool) { return "", false }
 	walk(newRoot(streams{strings.NewReader(""), io.Discard, io.Discard}, env, serverCommands(env)...))
-
-	dir := t.TempDir()
-	d, err := newDevCluster(devOptions{nodes: 2, port: 20001, shards: 1, auth: true}, dir, "/nonexistent", io.Discard, io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	line := strings.Join(d.cluster.Args(2), " ")
-	if strings.Contains(line, "qsec1_") || !strings.Contains(line, "--auth --root-token-file "+filepath.Join(dir, devTokenFile)) {
-		t.Error(line)
-	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/base64"
 	"encoding/hex"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/textfile"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -49,19 +51,28 @@ func (f *clientFlags) addTo(cmd *cobra.Command, env lookupEnv, preset format) {
 
 // connect returns a client, which the caller closes.
 func (f *clientFlags) connect() (*client.Client, error) {
-	token, err := f.credential()
+	config, err := f.clientConfig()
 	if err != nil {
 		return nil, err
 	}
-	secure, err := f.tls()
-	if err != nil {
-		return nil, usageError{err}
-	}
-	c, err := client.New(client.Config{Endpoints: f.endpoints, Timeout: f.timeout, Token: token, UserAgent: "quorate-cli", TLS: secure})
+	c, err := client.New(config)
 	if err != nil {
 		return nil, usageError{err}
 	}
 	return c, nil
+}
+
+// clientConfig reads the token and the certificates.
+func (f *clientFlags) clientConfig() (client.Config, error) {
+	token, err := f.credential()
+	if err != nil {
+		return client.Config{}, err
+	}
+	secure, err := f.tls()
+	if err != nil {
+		return client.Config{}, usageError{err}
+	}
+	return client.Config{Endpoints: f.endpoints, EndpointsOnly: true, Timeout: f.timeout, Token: token, UserAgent: "quorate-cli", TLS: secure}, nil
 }
 
 // tls returns the TLS configuration for https endpoints, nil for the default.
@@ -73,8 +84,10 @@ func (f *clientFlags) tls() (*tls.Config, error) {
 	if f.certFile == "" || f.keyFile == "" {
 		return nil, errors.New("--cert-file and --key-file must be set together")
 	}
-	own, err := tls.LoadX509KeyPair(f.certFile, f.keyFile)
-	if err != nil {
+	cert, certErr := textfile.Read(f.certFile)
+	key, keyErr := textfile.Read(f.keyFile)
+	own, err := tls.X509KeyPair(cert, key)
+	if err = cmp.Or(certErr, keyErr, err); err != nil {
 		return nil, fmt.Errorf("--cert-file, --key-file: %w", err)
 	}
 	if config == nil {
@@ -89,9 +102,13 @@ func (f *clientFlags) tls() (*tls.Config, error) {
 // is needed: the authority is derived from it.
 func (f *clientFlags) trust() (*tls.Config, error) {
 	if f.caFile != "" {
-		config, err := client.TrustCAFile(f.caFile)
+		pem, err := textfile.Read(f.caFile)
 		if err != nil {
 			return nil, fmt.Errorf("--ca-file: %w", err)
+		}
+		config, err := client.TrustCA(pem)
+		if err != nil {
+			return nil, fmt.Errorf("--ca-file: %w: %s", err, f.caFile)
 		}
 		return config, nil
 	}
@@ -242,6 +259,9 @@ func (p *pastFlag) Set(s string) error {
 	}
 	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04"} {
 		if t, err := time.ParseInLocation(layout, s, time.Local); err == nil {
+			if err := checkTimeZone(); err != nil && layout != time.RFC3339 {
+				return err
+			}
 			then = t
 		}
 	}

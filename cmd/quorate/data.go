@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/textfile"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -22,9 +23,10 @@ func getCommand(env lookupEnv) *cobra.Command {
 	var r readFlags
 	var k keyFlag
 	cmd := &cobra.Command{
-		Use:     "get KEY",
-		Short:   "Print the value of a key",
-		Long:    "Print the value of a key, byte for byte. With -o json, print its metadata too.",
+		Use:   "get KEY",
+		Short: "Print the value of a key",
+		Long: `Print the value of a key. A file or pipe gets it byte for byte. On a terminal, control characters
+and direction marks are escaped. With -o json, print its metadata too.`,
 		Example: "  quorate get greeting\n  quorate get greeting -o json\n  quorate get --stale greeting",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -55,7 +57,7 @@ func printValue(w io.Writer, f format, item client.Item) error {
 	if f == formatJSON {
 		return printJSON(w, itemJSON(&item))
 	}
-	_, err := w.Write(item.Value)
+	_, err := forTerminal(w).Write(item.Value)
 	if err == nil && terminal(w) && !bytes.HasSuffix(item.Value, []byte("\n")) {
 		_, err = fmt.Fprintln(w) // otherwise the shell's prompt hides the end
 	}
@@ -75,12 +77,22 @@ func itemJSON(item *client.Item) map[string]any {
 	if !item.Expires.IsZero() {
 		out["expires"] = item.Expires.UTC().Format(time.RFC3339Nano)
 	}
+	if item.Revision != 0 {
+		out["revision"] = item.Revision
+	}
+	if item.Lease != 0 {
+		out["lease"] = strconv.FormatInt(item.Lease, 10)
+	}
 	return out
 }
+
+const keepExpiryUsage = "leave the expiry of an existing key as it is: --ttl counts from its creation"
 
 // putFlags are the flags of put.
 type putFlags struct {
 	ttl         time.Duration
+	keepExpiry  bool
+	lease       leaseFlag
 	ifMatch     versionFlag
 	ifAbsent    bool
 	contentType string
@@ -116,7 +128,7 @@ standard input; with @FILE it is the file's content.`,
 			return f.withClient(func(c *client.Client) error {
 				res, err := c.Put(cmd.Context(), key, value, client.PutOptions{
 					TTL: p.ttl, IfMatch: kv.Version(p.ifMatch), IfAbsent: p.ifAbsent, ContentType: p.contentType,
-					IdempotencyKey: p.idempotencyKey,
+					IdempotencyKey: p.idempotencyKey, KeepExpiry: p.keepExpiry, Lease: int64(p.lease),
 				})
 				if err != nil {
 					return err
@@ -132,6 +144,8 @@ standard input; with @FILE it is the file's content.`,
 	addIdempotencyKey(cmd, &p.idempotencyKey)
 	flags := cmd.Flags()
 	flags.Var((*spanFlag)(&p.ttl), "ttl", "let the key expire after this time, such as 90s, 12h or 30d")
+	flags.BoolVar(&p.keepExpiry, "keep-expiry", false, keepExpiryUsage)
+	flags.Var(&p.lease, "lease", "in a keyspace: delete the key when this lease ends")
 	flags.Var(&p.ifMatch, "if-match", "write only if this is the key's version")
 	flags.BoolVar(&p.ifAbsent, "if-absent", false, "write only if the key does not exist")
 	flags.StringVar(&p.contentType, "content-type", "", "media type to store with the value")
@@ -235,8 +249,8 @@ func delCommand(env lookupEnv) *cobra.Command {
 		Aliases: []string{"delete", "rm"},
 		Short:   "Delete a key or a range of keys",
 		Long: `Delete a key, or with --prefix, --start and --end, or --all a range of keys, and
-print how many were deleted. With --atomic, a range of up to 1,000 keys is deleted
-as a whole or not at all.`,
+print how many were deleted. A large range is deleted in steps, and --timeout applies to
+each of them. With --atomic, a range of up to 1,000 keys is deleted as a whole or not at all.`,
 		Example: "  quorate del greeting\n  quorate del --prefix sessions/\n  quorate del --prefix order/42/ --atomic",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -295,13 +309,13 @@ func (d *delFlags) run(cmd *cobra.Command, c *client.Client, k *keyFlag, args []
 		if err := d.confirm(cmd); err != nil {
 			return client.DeleteResult{}, err
 		}
-		return c.DeleteAll(ctx)
+		return deleteInSteps(cmd, c, client.Range{})
 	case d.atomic:
 		return c.DeleteAtomic(ctx, client.Range{Prefix: d.prefix, Start: d.start, End: d.end})
 	case d.prefix != "":
-		return c.DeletePrefix(ctx, d.prefix)
+		return deleteInSteps(cmd, c, client.Range{Prefix: d.prefix})
 	case len(args) == 0:
-		return c.DeleteRange(ctx, d.start, d.end)
+		return deleteInSteps(cmd, c, client.Range{Start: d.start, End: d.end})
 	}
 	key, err := k.decode(args[0])
 	if err != nil {
@@ -327,14 +341,13 @@ func (d *delFlags) confirm(cmd *cobra.Command) error {
 func addCommand(env lookupEnv) *cobra.Command {
 	var f clientFlags
 	var k keyFlag
-	var ttl time.Duration
-	var idempotencyKey string
+	var o client.AddOptions
 	cmd := &cobra.Command{
 		Use:     "add KEY [DELTA]",
 		Aliases: []string{"incr"},
 		Short:   "Add to a counter",
 		Long:    "Add DELTA (default 1) to a counter and print the new value. A missing key counts as 0.",
-		Example: "  quorate add visits\n  quorate add stock -- -3",
+		Example: "  quorate add visits\n  quorate add stock -- -3\n  quorate add requests/ann --ttl 1m --keep-expiry",
 		Args:    cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			key, err := k.decode(args[0])
@@ -348,7 +361,7 @@ func addCommand(env lookupEnv) *cobra.Command {
 				}
 			}
 			return f.withClient(func(c *client.Client) error {
-				res, err := c.Add(cmd.Context(), key, delta, client.AddOptions{TTL: ttl, IdempotencyKey: idempotencyKey})
+				res, err := c.Add(cmd.Context(), key, delta, o)
 				if err != nil {
 					return err
 				}
@@ -360,8 +373,9 @@ func addCommand(env lookupEnv) *cobra.Command {
 	}
 	f.addTo(cmd, env, formatPlain)
 	k.addTo(cmd)
-	addIdempotencyKey(cmd, &idempotencyKey)
-	cmd.Flags().Var((*spanFlag)(&ttl), "ttl", "let the key expire after this time")
+	addIdempotencyKey(cmd, &o.IdempotencyKey)
+	cmd.Flags().Var((*spanFlag)(&o.TTL), "ttl", "let the key expire after this time")
+	cmd.Flags().BoolVar(&o.KeepExpiry, "keep-expiry", false, keepExpiryUsage)
 	return cmd
 }
 
@@ -425,17 +439,15 @@ applied, otherwise "else"; without "else" a false condition ends with exit code 
 			if err != nil {
 				return err
 			}
-			txn, err := client.ParseTxn(body)
-			if err != nil {
-				return usageError{err}
-			}
-			txn.IdempotencyKey = idempotencyKey
 			return f.withClient(func(c *client.Client) error {
-				res, err := c.Txn(cmd.Context(), txn)
+				res, ran, err := c.TxnJSON(cmd.Context(), body, idempotencyKey)
+				if client.CodeOf(err) == kv.CodeInvalid {
+					return usageError{err}
+				}
 				if err != nil {
 					return err
 				}
-				return printJSON(cmd.OutOrStdout(), txnJSON(&txn, &res))
+				return printJSON(cmd.OutOrStdout(), txnJSON(ran, &res))
 			})
 		},
 	}
@@ -445,23 +457,20 @@ applied, otherwise "else"; without "else" a false condition ends with exit code 
 }
 
 func txnBody(cmd *cobra.Command, args []string) ([]byte, error) {
-	if len(args) == 1 && args[0] != "-" && !strings.HasPrefix(args[0], "@") && !strings.HasPrefix(args[0], "{") {
+	if len(args) == 1 && args[0] != "-" && !strings.HasPrefix(args[0], "@") && !strings.HasPrefix(strings.TrimLeft(args[0], "\ufeff \t\r\n"), "{") {
 		return nil, usagef("%q is no transaction: want JSON; name a file with @FILE", args[0])
 	}
 	var p putFlags
-	return p.value(cmd, args)
+	body, err := p.value(cmd, args)
+	return textfile.Decode(body), err
 }
 
 // txnJSON returns a transaction's result in the JSON form of the HTTP API.
-func txnJSON(txn *client.Txn, res *client.TxnResult) map[string]any {
-	ran := txn.Then
-	if !res.Succeeded {
-		ran = txn.Else
-	}
+func txnJSON(ran []client.OpKind, res *client.TxnResult) map[string]any {
 	results := make([]map[string]any, len(ran))
-	for i, op := range ran {
+	for i, kind := range ran {
 		r := map[string]any{}
-		switch op.Kind {
+		switch kind {
 		case client.OpPut:
 			r["created"] = res.Results[i].Created
 		case client.OpDelete:

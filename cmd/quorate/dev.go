@@ -4,46 +4,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-db/quorate/internal/devcluster"
 	"github.com/quorate-db/quorate/internal/server"
 	"github.com/quorate-db/quorate/kv"
 )
 
-// devOptions are the flags of `quorate dev`.
-type devOptions struct {
-	nodes             int
-	port              int
-	shards            int
-	replicationFactor int
-	dataDir           string
-	zones             []string
-	settings          settingFlag
-	nodesGiven        bool // --nodes was
-	insecure          bool
-	auth              bool
-	tls               bool
-	ownAuthority      []byte // PEM, with tls: that of the environment's secret
-	ownSecret         bool   // the environment has one
-}
+// devDeadGrace is short, so that users who kill a node soon see the cluster recover.
+const devDeadGrace = "dead_grace=10s"
 
-const (
-	devPort         = 7001
-	devStartTimeout = 90 * time.Second
-	devStopTimeout  = 20 * time.Second
-	// devDeadGrace is short, so that users who kill a node soon see the cluster recover.
-	devDeadGrace = "dead_grace=10s"
-	// devPeerPortOffset lies between a node's HTTP port and its peer port.
-	devPeerPortOffset = 100
-)
+// devDelayMax is the longest round trip between zones that the default settings are made for.
+const devDelayMax = 400 * time.Millisecond
 
 func devCommand(env lookupEnv) *cobra.Command {
-	var o devOptions
+	var o devcluster.Options
+	var settings settingFlag
 	cmd := &cobra.Command{
 		Use: "dev", SuggestFor: []string{"start", "run", "demo"},
 		Short: "Run a whole cluster on this machine",
@@ -54,100 +33,148 @@ uses the same data, and all nodes that were added. Kill a node to see the others
 over ('quorate dev kill-node node3'), and start it again ('quorate dev start-node node3').
 Add a node with 'quorate dev add-node', remove one with 'quorate nodes remove'.
 
+To try distant regions, set --zones eu,us,ap --delay 100ms: a round trip between nodes of
+different zones then takes 100 ms, 50 ms each way. Clients reach every node without delay.
+
 Traffic between the nodes is encrypted with a secret that is created in the data
 directory, unless --insecure is set. With --tls, clients use HTTPS with a certificate
 that is derived from the same secret; how to trust it is printed. With --auth, clients
 need tokens: the root token is printed once and stored in the data directory.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.settings.config.Validate(); err != nil {
+			warnOfDeprecated(cmd)
+			if err := settings.applyAliases(cmd.Flags()); err != nil {
+				return err
+			}
+			if err := settings.config.Validate(); err != nil {
 				return usageError{err}
 			}
-			o.nodesGiven = cmd.Flags().Changed("nodes")
+			o.NodesGiven = cmd.Flags().Changed("nodes")
 			secret, _ := env(secretEnv)
-			o.ownSecret = secret != "" // which the nodes inherit
+			o.OwnSecret = secret != "" // which the nodes inherit
 			var err error
-			if o.ownAuthority, err = authorities(env, ""); err != nil {
+			if o.OwnAuthority, err = authorities(env, ""); err != nil {
 				return usageError{err}
 			}
-			return runDev(cmd.Context(), o, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			if err := completeDevOptions(&o); err != nil {
+				return err
+			}
+			o.ServeArgs = settings.args
+			return devcluster.Run(cmd.Context(), o, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	f := cmd.Flags()
-	f.IntVar(&o.nodes, "nodes", 5, "number of nodes, 1 to 50")
-	f.IntVar(&o.port, "port", devPort, "HTTP port of the first node; the peer port of each node is 100 higher")
-	f.IntVar(&o.shards, "shards", 8, "number of shards of a new cluster")
-	f.IntVar(&o.replicationFactor, "replication-factor", 0, "copies of each shard (default: 3, or as many as there are nodes)")
-	f.StringVar(&o.dataDir, "data-dir", "", "folder to keep the data in (default: a temporary one)")
-	f.StringSliceVar(&o.zones, "zones", nil, "zones to spread the nodes over, in turn")
-	f.BoolVar(&o.insecure, "insecure", false, "do not secure the traffic between the nodes")
-	f.BoolVar(&o.auth, "auth", false, "require tokens from clients, and print the root token when it is created")
-	f.BoolVar(&o.tls, "tls", false, "serve clients over HTTPS, with certificates signed by the cluster's authority")
-	o.settings.addTo(f)
-	_ = o.settings.Set(devDeadGrace)
+	f.IntVar(&o.Nodes, "nodes", 5, "number of nodes, 1 to 50")
+	f.IntVar(&o.Port, "port", devcluster.DefaultPort, "HTTP port of the first node; the peer port of each node is 100 higher")
+	f.IntVar(&o.EtcdPort, "etcd-port", 0, "serve the keyspace \"etcd\" to etcd's clients, at the first node on this port")
+	f.IntVar(&o.Shards, "shards", 8, "number of shards of a new cluster")
+	f.IntVar(&o.ReplicationFactor, "replication-factor", 0, "copies of each shard (default: 3, or as many as there are nodes)")
+	f.StringVar(&o.DataDir, "data-dir", "", "folder to keep the data in (default: a temporary one)")
+	f.StringSliceVar(&o.Zones, "zones", nil, "zones to spread the nodes over, in turn")
+	f.DurationVar(&o.Delay, "delay", 0, "round trip between nodes of different --zones, up to 400ms")
+	f.BoolVar(&o.Insecure, "insecure", false, "do not secure the traffic between the nodes")
+	f.BoolVar(&o.Auth, "auth", false, "require tokens from clients, and print the root token when it is created")
+	f.BoolVar(&o.TLS, "tls", false, "serve clients over HTTPS, with certificates signed by the cluster's authority")
+	settings.addTo(f)
+	_ = settings.Set(devDeadGrace)
+	settings.given = nil
+	addSettingAliases(f)
 	cmd.AddCommand(devAddNodeCommand(env),
-		devNodeCommand("start", "Start a node that was killed", "runs"),
-		devNodeCommand("kill", "Kill a node, as a crash would", "was killed"))
+		devNodeCommand("start", "Start a node that was killed", "runs", devcluster.StartNode),
+		devNodeCommand("kill", "Kill a node, as a crash would", "was killed", devcluster.KillNode))
 	return cmd
 }
 
-func (o *devOptions) complete() error {
-	if o.nodes < 1 || o.nodes > 50 {
-		return usageError{fmt.Errorf("--nodes %d: want 1 to 50", o.nodes)}
+// completeDevOptions checks the flags and fills in the defaults that depend on other flags.
+func completeDevOptions(o *devcluster.Options) error {
+	if o.Nodes < 1 || o.Nodes > 50 {
+		return usageError{fmt.Errorf("--nodes %d: want 1 to 50", o.Nodes)}
 	}
-	if o.port < 1 || o.port+devPeerPortOffset+o.nodes > 65536 {
-		return usageError{fmt.Errorf("--port %d: want a lower port: %d nodes need consecutive ports, and peer ports %d higher", o.port, o.nodes, devPeerPortOffset)}
+	if o.Port < 1 || o.Port+devcluster.PeerPortOffset+o.Nodes > 65536 {
+		return usageError{fmt.Errorf("--port %d: want a lower port: %d nodes need consecutive ports, and peer ports %d higher", o.Port, o.Nodes, devcluster.PeerPortOffset)}
 	}
-	if o.tls && o.insecure {
+	if o.Delay < 0 || o.Delay > devDelayMax {
+		return usageError{fmt.Errorf("--delay %s: want 0 to %s", o.Delay, devDelayMax)}
+	}
+	if o.Delay > 0 && len(slices.Compact(slices.Clone(o.Zones))) < 2 {
+		return usageError{errors.New("--delay applies between zones: name at least two, such as --zones eu,us,ap")}
+	}
+	if o.EtcdPort < 0 || o.EtcdPort+o.Nodes > 65536 {
+		return usageError{fmt.Errorf("--etcd-port %d: want the first of %d consecutive ports", o.EtcdPort, o.Nodes)}
+	}
+	if o.TLS && o.Insecure {
 		return usageError{errors.New("--tls and --insecure exclude each other: the certificates are derived from the cluster secret")}
 	}
-	if o.shards < 1 || o.shards > server.InitialShardsMax {
-		return usageError{fmt.Errorf("--shards %d: want 1 to %d", o.shards, server.InitialShardsMax)}
+	if o.Shards < 1 || o.Shards > server.InitialShardsMax {
+		return usageError{fmt.Errorf("--shards %d: want 1 to %d", o.Shards, server.InitialShardsMax)}
 	}
-	if o.replicationFactor == 0 {
-		o.replicationFactor = min(3, o.nodes)
+	if o.ReplicationFactor == 0 {
+		o.ReplicationFactor = min(3, o.Nodes)
 	}
-	if o.replicationFactor < 1 || o.replicationFactor > kv.ReplicationFactorMax {
-		return usageError{fmt.Errorf("--replication-factor %d: want 1 to %d", o.replicationFactor, kv.ReplicationFactorMax)}
+	if o.ReplicationFactor < 1 || o.ReplicationFactor > kv.ReplicationFactorMax {
+		return usageError{fmt.Errorf("--replication-factor %d: want 1 to %d", o.ReplicationFactor, kv.ReplicationFactorMax)}
 	}
-	if o.replicationFactor > o.nodes {
-		return usageError{fmt.Errorf("--replication-factor %d: there are only %d nodes", o.replicationFactor, o.nodes)}
+	if o.ReplicationFactor > o.Nodes {
+		return usageError{fmt.Errorf("--replication-factor %d: there are only %d nodes", o.ReplicationFactor, o.Nodes)}
 	}
 	return nil
 }
 
-// runDev runs the cluster until a signal arrives. Data goes to stdout, messages to stderr.
-func runDev(ctx context.Context, o devOptions, stdout, stderr io.Writer) error {
-	if err := o.complete(); err != nil {
-		return err
+func devAddNodeCommand(env lookupEnv) *cobra.Command {
+	var port int
+	var zone string
+	output := formatTable
+	cmd := &cobra.Command{
+		Use:   "add-node",
+		Short: "Add a node to the running cluster",
+		Long: `Add a node to the cluster that 'quorate dev' runs, and wait until it is ready. That
+'quorate dev' stops it together with the others.`,
+		Example: "  quorate dev add-node\n  quorate dev add-node --zone c",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			row, err := devcluster.AddNode(cmd.Context(), port, zone)
+			if err != nil {
+				return devError(err)
+			}
+			if output == formatJSON {
+				return printJSON(cmd.OutOrStdout(), row)
+			}
+			t := table{heading: []string{"NODE", "PID", "ZONE", "HTTP", "LOG"}}
+			t.add(text(row.Name), number(row.PID), text(dash(shown(row.Zone))), text(row.HTTP), text(row.Log))
+			return t.print(cmd.OutOrStdout(), output, colours(cmd.OutOrStdout(), env))
+		},
 	}
-	dir, cleanup, err := devDataDir(o.dataDir)
-	if err != nil {
-		return err
-	}
-	defer cleanup()
-	binary, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	d, err := newDevCluster(o, dir, binary, stdout, stderr)
-	if err != nil {
-		return err
-	}
-	runErr := d.run(ctx)
-	// The signal has ended ctx, but stopping needs time.
-	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), devStopTimeout)
-	defer cancel()
-	fmt.Fprintln(stderr, "stopping")
-	return errors.Join(runErr, d.cluster.StopAll(stopCtx))
+	f := cmd.Flags()
+	f.IntVar(&port, "port", devcluster.DefaultPort, "the --port of that 'quorate dev'")
+	f.StringVar(&zone, "zone", "", "the node's zone (default: the next of --zones)")
+	f.VarP(&output, "output", "o", "output format")
+	return cmd
 }
 
-// devDataDir returns the folder to use and a function that removes it if it is temporary.
-func devDataDir(wanted string) (string, func(), error) {
-	if wanted != "" {
-		dir, err := filepath.Abs(wanted)
-		return dir, func() {}, err
+// devNodeCommand returns a command that applies act to one node and prints the outcome.
+func devNodeCommand(verb, short, done string, act func(context.Context, int, string) (devcluster.Node, error)) *cobra.Command {
+	var port int
+	cmd := &cobra.Command{
+		Use:     verb + "-node NODE",
+		Short:   short,
+		Example: "  quorate dev " + verb + "-node node3",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			row, err := act(cmd.Context(), port, args[0])
+			if err == nil {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", row.Name, done)
+			}
+			return devError(err)
+		},
 	}
-	dir, err := os.MkdirTemp("", "quorate-dev-")
-	return dir, func() { _ = os.RemoveAll(dir) }, err
+	cmd.Flags().IntVar(&port, "port", devcluster.DefaultPort, "the --port of that 'quorate dev'")
+	return cmd
+}
+
+// devError sets the exit code for a cluster that is not running.
+func devError(err error) error {
+	if errors.As(err, new(devcluster.NotRunningError)) {
+		return exitError{exitUnavailable, err.Error()}
+	}
+	return err
 }

@@ -208,7 +208,7 @@ func (p *eventsPrinter) printJSON(events []client.Event) error {
 		}
 		return printJSON(p.out, events)
 	}
-	enc := json.NewEncoder(p.out)
+	enc := json.NewEncoder(forTerminal(p.out))
 	enc.SetEscapeHTML(false)
 	for i := range events {
 		if err := enc.Encode(&events[i]); err != nil {

@@ -24,7 +24,7 @@ func healthCommand(env lookupEnv) *cobra.Command {
 		SuggestFor: []string{"status", "ping"},
 		Short:      "Check whether a node is ready",
 		Long: `Check whether one node is ready to serve, and print its checks. Intended for health
-checks of containers: exit code 0 if it is ready, 5 if it is not or does not answer.`,
+checks of containers: exit code 0 if it is ready, 5 if it is not or does not respond.`,
 		Example: "  quorate health\n  quorate health --live --endpoint http://127.0.0.1:7002",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

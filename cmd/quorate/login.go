@@ -12,6 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/textfile"
 )
 
 func loginCommand(env lookupEnv) *cobra.Command {
@@ -87,7 +88,7 @@ func (f *clientFlags) askToken(cmd *cobra.Command) error {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		text = line
+		text = strings.TrimSuffix(string(textfile.Decode([]byte(line))), "\uFFFD") // UTF-16 has a byte after the LF
 	}
 	if f.given = strings.TrimSpace(text); f.given == "" {
 		return usagef("no token: set --token-file or QUORATE_TOKEN, or write it to standard input")

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -13,13 +14,21 @@ import (
 
 func nodesCommand(env lookupEnv) *cobra.Command {
 	var f clientFlags
+	var disks bool
 	cmd := &cobra.Command{
 		Use:        "nodes",
 		Aliases:    []string{"node"},
 		SuggestFor: []string{"status", "info", "members", "cluster"},
 		Short:      "List the nodes",
 		Long: `List the nodes. A terminal that is too narrow for all columns shows the most important ones;
--o plain and -o json have everything.`,
+-o json has everything. --disks shows only what the disks hold:
+
+  LIVE      current keys and values, before compression
+  HISTORY   old versions and deleted keys, kept for the setting history
+  LOGS      Raft logs
+  FREEING   data that is gone, and whose space returns shortly
+  DISK      all files of the node
+  FREE      free space on the file system, whose size is SIZE`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.withClient(func(c *client.Client) error {
@@ -27,11 +36,24 @@ func nodesCommand(env lookupEnv) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return f.show(cmd.OutOrStdout(), nodes, nodesTable(nodes))
+				t := nodesTable(nodes)
+				switch {
+				case disks:
+					t = disksTable(nodes)
+				case f.output == formatTable: // scripts count the columns of plain output
+					t.addDiskUse(nodes)
+					t.addDistances(nodes)
+				}
+				err = f.show(cmd.OutOrStdout(), nodes, t)
+				if err == nil && f.output == formatTable {
+					noteLevel(cmd, c, nodes)
+				}
+				return err
 			})
 		},
 	}
 	f.addTo(cmd, env, formatTable)
+	cmd.Flags().BoolVar(&disks, "disks", false, "show what the disks hold")
 	cmd.AddCommand(nodesRemoveCommand(env))
 	return cmd
 }
@@ -43,6 +65,61 @@ func nodesTable(nodes []client.Node) table {
 		t.add(text(shown(n.Name)), text(n.ID), text(dash(shown(n.Zone))), text(n.HTTPAddress), text(n.PeerAddress), nodeState(n),
 			text(dash(string(n.MetaRole))), number(n.Replicas), number(n.Leaders), size(n.Bytes), size(n.DiskBytes), freeShown(n),
 			perSecond(n.ReadsPerSecond), perSecond(n.WritesPerSecond), text(dash(shown(n.Release))))
+	}
+	return t
+}
+
+var diskUseHeading = []string{"LIVE", "HISTORY", "LOGS", "FREEING"}
+
+// diskUseCells returns the cells under diskUseHeading.
+func diskUseCells(n *client.Node) []cell {
+	return []cell{reported(n, n.LiveBytes), reported(n, n.HistoryBytes), reported(n, n.LogBytes), reported(n, n.ReclaimableBytes)}
+}
+
+// reported shows a size that nodes of older releases do not report.
+func reported(n *client.Node, bytes int64) cell {
+	if n.DiskSize == 0 {
+		return cell{text: "-", right: true}
+	}
+	return size(bytes)
+}
+
+// addDiskUse adds what the disks hold to a nodesTable, if any node reports it.
+func (t *table) addDiskUse(nodes []client.Node) {
+	if !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.DiskSize > 0 }) {
+		return
+	}
+	at := slices.Index(t.heading, "DISK")
+	t.heading = slices.Insert(t.heading, at, diskUseHeading...)
+	t.drop = slices.Insert(t.drop, slices.Index(t.drop, "DISK"), "FREEING", "LOGS", "HISTORY", "LIVE")
+	for i := range nodes {
+		t.rows[i] = slices.Insert(t.rows[i], at, diskUseCells(&nodes[i])...)
+	}
+}
+
+// addDistances adds the round trips from the node that answered, if zones are a millisecond or more apart.
+func (t *table) addDistances(nodes []client.Node) {
+	if !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Zone != nodes[0].Zone }) ||
+		!slices.ContainsFunc(nodes, func(n client.Node) bool { return n.RoundTripMs >= 1 }) {
+		return
+	}
+	at := slices.Index(t.heading, "ZONE") + 1
+	t.heading = slices.Insert(t.heading, at, "RTT")
+	t.drop = slices.Insert(t.drop, slices.Index(t.drop, "ZONE"), "RTT")
+	for i := range nodes {
+		trip := cell{text: "-", right: true}
+		if ms := nodes[i].RoundTripMs; ms > 0 {
+			trip.text = fmt.Sprintf("%.1fms", ms)
+		}
+		t.rows[i] = slices.Insert(t.rows[i], at, trip)
+	}
+}
+
+func disksTable(nodes []client.Node) table {
+	t := table{heading: slices.Concat([]string{"NAME", "STATE"}, diskUseHeading, []string{"DISK", "FREE", "SIZE"})}
+	for i := range nodes {
+		n := &nodes[i]
+		t.add(slices.Concat([]cell{text(shown(n.Name)), nodeState(n)}, diskUseCells(n), []cell{size(n.DiskBytes), freeShown(n), reported(n, n.DiskSize)})...)
 	}
 	return t
 }
@@ -67,10 +144,14 @@ func nodeState(n *client.Node) cell {
 func size(n int64) cell { return cell{text: bytesShown(n), right: true} }
 
 func freeShown(n *client.Node) cell {
-	if n.DiskFree == 0 { // not reported
+	if n.DiskFree == 0 && n.DiskSize == 0 { // not reported
 		return cell{text: "-", right: true}
 	}
-	return size(n.DiskFree)
+	free := size(n.DiskFree)
+	if n.DiskFull {
+		free.colour = red
+	}
+	return free
 }
 
 func perSecond(f float64) cell {

@@ -211,7 +211,7 @@ func (f *clientFlags) follow(cmd *cobra.Command, c *client.Client, o *client.Ope
 		case err == nil:
 			*o = next
 		case client.IsUnavailable(err):
-			view.say("no answer (" + err.Error() + "); the operation goes on, and so do I")
+			view.say("no response (" + err.Error() + "); the operation continues; retrying")
 		default:
 			return err
 		}

@@ -43,7 +43,7 @@ func (f *format) Type() string { return "table|json|plain" }
 
 // printJSON prints one value as an indented document.
 func printJSON(w io.Writer, v any) error {
-	enc := json.NewEncoder(w)
+	enc := json.NewEncoder(forTerminal(w))
 	enc.SetIndent("", "  ")
 	enc.SetEscapeHTML(false)
 	return enc.Encode(v)

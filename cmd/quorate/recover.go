@@ -32,7 +32,8 @@ The other nodes of the old cluster cannot join the new one with their data. To u
 machine again, delete its data directory, start it with --join and this node's peer
 address, and it joins as a new node. If several nodes are left, recover only one.
 
-The node must not run. If the command is cut off, run it again: it goes on.`,
+The node must not run. If the command is cut off, run it again: it goes on. Run as
+root, it leaves all files to the user that owns the node's data.`,
 		Example: "  quorate recover --data-dir /var/lib/quorate\n  quorate serve --data-dir /var/lib/quorate …",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -40,13 +41,14 @@ The node must not run. If the command is cut off, run it again: it goes on.`,
 			if err != nil {
 				return usageError{err}
 			}
+			giveBack := keepOwner(dir)
 			got, err := server.Recover(cmd.Context(), dir, log, func(cluster string, node kv.NodeID) error {
 				if yes {
 					return nil
 				}
 				return confirmRecovery(cmd.Context(), cmd.InOrStdin(), cmd.ErrOrStderr(), cluster, node)
 			})
-			if err != nil {
+			if err = errors.Join(err, giveBack()); err != nil {
 				return err
 			}
 			return tellRecovered(cmd.OutOrStdout(), got, colours(cmd.OutOrStdout(), env))

@@ -66,15 +66,17 @@ QUORATE_ENDPOINT, and so on. Exit codes: 0 ok, 1 error, 2 usage, 3 not found,
 	}
 	add("server", more...)
 	add("data", getCommand(env), putCommand(env), delCommand(env), addCommand(env), touchCommand(env), scanCommand(env), watchCommand(env), txnCommand(env))
-	add("data", lockCommand(env), backupCommand(env), restoreCommand(env))
+	add("data", lockCommand(env), leasesCommand(env), importCommand(env), exportCommand(env), backupCommand(env), restoreCommand(env))
 	add("cluster", nodesCommand(env), shardsCommand(env), topCommand(env), problemsCommand(env), eventsCommand(env), operationsCommand(env), auditCommand(env),
-		healthCommand(env), benchCommand(env))
-	add("change", drainCommand(env), rebalanceCommand(env), configCommand(env), tokenCommand(env), loginCommand(env), whoamiCommand(env))
-	root.AddCommand(versionCommand(env))
+		healthCommand(env), checkCommand(env), benchCommand(env))
+	add("change", drainCommand(env), rebalanceCommand(env), configCommand(env), rulesCommand(env), keyspacesCommand(env), upgradeCommand(env))
+	add("change", tokenCommand(env), loginCommand(env), whoamiCommand(env))
+	root.AddCommand(manCommand(), versionCommand(env))
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	prepare(root, env)
+	addCompletions(root, env)
 	return root
 }
 
@@ -113,6 +115,9 @@ func prepare(cmd *cobra.Command, env lookupEnv) {
 		}
 		if err := cmd.ValidateFlagGroups(); err != nil {
 			return usageError{err}
+		}
+		if err := refuseEmptyConditions(cmd, env); err != nil {
+			return err
 		}
 		if fence, ok := env(fenceVariable); ok && fence != "" {
 			cmd.SetContext(client.WithFence(cmd.Context(), fence))

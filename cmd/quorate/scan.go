@@ -34,7 +34,8 @@ With --limit 0, the list is one consistent state. With --at 5m, it shows the key
 minutes ago, if the setting history reaches that far (10 minutes by default).
 
 A table shows the beginning of each value. -o plain prints key, tab, value, and
--o json one object a line. Data that is not printable text is quoted or in base64.`,
+-o json one object a line. Data that is not printable text is quoted or in base64.
+To save keys in a file, use 'quorate export': it has no limit, and 'quorate import' reads it.`,
 		Example: "  quorate scan users/\n  quorate scan --start a --end b --limit 0 --keys-only -o plain\n  quorate scan --at 5m",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -90,7 +91,7 @@ func (f *scanFlags) run(cmd *cobra.Command, c *client.Client) error {
 			return err
 		}
 		if n++; limit > 0 && n > limit {
-			fmt.Fprintf(cmd.ErrOrStderr(), "there are more than %d keys; use --limit to see them\n", limit)
+			fmt.Fprintf(cmd.ErrOrStderr(), "there are more than %d keys; use --limit 0 to see all, or 'quorate export' to save them\n", limit)
 			break
 		}
 		if f.output == formatTable {
@@ -128,7 +129,7 @@ func (f *scanFlags) row(item *client.Item) []cell {
 
 func (f *scanFlags) line(w io.Writer, item *client.Item) error {
 	if f.output == formatJSON {
-		return json.NewEncoder(w).Encode(itemJSON(item))
+		return json.NewEncoder(forTerminal(w)).Encode(itemJSON(item))
 	}
 	line := shown(item.Key)
 	if !f.rng.KeysOnly {

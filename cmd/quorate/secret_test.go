@@ -3,7 +3,6 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -94,70 +93,7 @@ func TestServeRefusesBadSecrets(t *testing.T) {
 	}
 }
 
-// TestDevMakesASecret: dev creates a private secret once, unless --insecure is set or the nodes
-// already have one.
-func TestDevMakesASecret(t *testing.T) {
-	dir := t.TempDir()
-	path := filepath.Join(dir, devSecretFile)
-	d := &devCluster{dir: dir}
-	var first pki.Secret
-	for i := range 2 {
-		args, err := d.secretArgs()
-		if err != nil || strings.Join(args, " ") != "--cluster-secret-file "+path {
-			t.Fatalf("%v, %v", args, err)
-		}
-		secrets, err := pki.ReadSecrets(path)
-		if err != nil || i > 0 && secrets[0] != first {
-			t.Fatalf("start %d: %v, %v", i, secrets, err)
-		}
-		first = secrets[0]
-	}
-	for name, o := range map[string]devOptions{"insecure": {insecure: true}, "in the environment": {ownSecret: true}} {
-		other := &devCluster{o: o, dir: t.TempDir()}
-		if args, err := other.secretArgs(); len(args) != 0 || err != nil {
-			t.Errorf("%s: %v, %v", name, args, err)
-		}
-		if files, _ := os.ReadDir(other.dir); len(files) != 0 {
-			t.Errorf("%s: made %v", name, files)
-		}
-	}
-}
-
-// TestDevTLS: the nodes serve HTTPS, dev trusts them and prints how clients do. This requires a
-// secret.
-func TestDevTLS(t *testing.T) {
-	own := pki.NewSecret()
-	ownAuthority, err := authorities(func(string) (string, bool) { return own.Reveal(), true }, "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, c := range map[string]struct {
-		o    devOptions
-		told string // "" = nothing
-	}{
-		"plain":                 {devOptions{}, ""},
-		"tls":                   {devOptions{tls: true}, "quorate cert --cluster-secret-file "},
-		"tls, secret in values": {devOptions{tls: true, ownSecret: true, ownAuthority: ownAuthority}, "quorate cert > ca.pem"},
-	} {
-		var talk strings.Builder
-		c.o.nodes, c.o.port, c.o.shards = 2, 20001, 1
-		d, err := newDevCluster(c.o, t.TempDir(), "/nonexistent", &talk, &talk)
-		if err != nil {
-			t.Fatal(err)
-		}
-		d.tellTrust()
-		scheme := "http://"
-		if c.told != "" {
-			scheme = "https://"
-		}
-		secure := slices.Contains(d.cluster.Args(2), "--tls")
-		if secure != (c.told != "") || (d.trust != nil) != secure || !strings.Contains(talk.String(), c.told) || (talk.String() == "") == secure {
-			t.Errorf("%s: --tls %t, trust %t, says %q", name, secure, d.trust != nil, talk.String())
-		}
-		if row, all := d.rows(1)[0], d.cluster.Endpoints(); row.HTTP != all[0] || !strings.HasPrefix(all[1], scheme) {
-			t.Errorf("%s: %s, %v", name, row.HTTP, all)
-		}
-	}
+func TestDevTLSNeedsASecret(t *testing.T) {
 	if code, _, talk := runWith(t, nil, "dev", "--tls", "--insecure"); code != exitUsage || !strings.Contains(talk, "--tls and --insecure") {
 		t.Errorf("%d, %s", code, talk)
 	}

@@ -27,6 +27,7 @@ type serveOptions struct {
 	stopWithStdin bool
 	cpuProfile    string
 	settings      settingFlag
+	warnings      []string // about deprecated flags
 }
 
 // addSecurity declares the flags for authentication and encryption.
@@ -43,6 +44,19 @@ func addSecurity(f *pflag.FlagSet, c *server.Config) {
 	f.BoolVar(&c.Security.PrivateHTTP, "private-http", false, "clients reach this node only from its own machine, over a private network or through a TLS proxy: do not warn that tokens travel over plain HTTP")
 	f.BoolVar(&c.Auth.On, "auth", false, "require tokens from clients; the first start of the cluster prints its root token once to standard output")
 	f.StringVar(&c.Auth.RootTokenFile, "root-token-file", "", "write the root token to this file instead, if this node creates it")
+}
+
+// addAccess declares the flags for how clients reach the node, apart from its HTTP address.
+func addAccess(f *pflag.FlagSet, c *server.Config) {
+	addEtcd(f, &c.Etcd)
+	addClientFlags(f, &c.Clients)
+	addSecurity(f, c)
+}
+
+// addEtcd declares the flags for the ports that serve etcd's API.
+func addEtcd(f *pflag.FlagSet, e *server.Etcd) {
+	f.StringSliceVar(&e.Listen, "etcd-listen", nil, "KEYSPACE=HOST:PORT: serve a keyspace to etcd's clients at this address; may be repeated")
+	f.StringSliceVar(&e.Advertise, "etcd-advertise", nil, "KEYSPACE=HOST:PORT: address that etcd's clients use (default: --etcd-listen)")
 }
 
 // addManual declares the flags for what the web console shows.
@@ -62,6 +76,8 @@ func (o *serveOptions) addLog(f *pflag.FlagSet) {
 func (o *serveOptions) addHidden(f *pflag.FlagSet) {
 	f.BoolVar(&o.stopWithStdin, "stop-with-stdin", false, "stop when standard input ends")
 	f.StringVar(&o.cpuProfile, "cpu-profile-dir", "", "write a CPU profile of the whole run to this folder, named after the node")
+	f.StringVar(&o.config.PeerDelays, "peer-delays", "", "file that says how much to delay the traffic to other nodes")
+	_ = f.MarkHidden("peer-delays")     // for 'quorate dev --delay'
 	_ = f.MarkHidden("cpu-profile-dir") // for developers
 	_ = f.MarkHidden("stop-with-stdin") // for a parent process that must not leave orphans
 }
@@ -75,7 +91,7 @@ func serveCommand(env lookupEnv) *cobra.Command {
 
 The first time, start every node with the same --join (peer addresses of all of them)
 and --expect (the number of nodes): the node with the first address creates the cluster
-when all have answered. Later, the same command line restarts the node. A new node needs
+when all have responded. Later, the same command line restarts the node. A new node needs
 --join with any member's address.
 
 Start every node of a cluster with the same --cluster-secret-file, created once with
@@ -93,7 +109,10 @@ Flags marked "new cluster" only apply when this node creates the cluster. Change
 settings later with 'quorate config set'.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			o.config.Cluster = o.settings.config
+			if err := o.settings.applyAliases(cmd.Flags()); err != nil {
+				return err
+			}
+			o.config.Cluster, o.warnings = o.settings.config, deprecatedIn(cmd.Flags())
 			var err error
 			if o.config.Security.Secrets, err = secretsFromEnv(env); err != nil {
 				return usageError{err}
@@ -108,8 +127,8 @@ settings later with 'quorate config set'.`,
 	}
 	f, c := cmd.Flags(), &o.config
 	f.StringVar(&c.DataDir, "data-dir", "", "folder for all data of this node (required)")
-	c.Memory = server.MemoryDefault
 	f.Var((*sizeFlag)(&c.Memory), "memory", "memory for caches and for writes that are not in tables yet; more helps if reads miss the caches")
+	f.Lookup("memory").DefValue = "1/32 of the machine's or container's, from 48MiB to 512MiB"
 	f.StringVar(&c.Name, "name", "", "name of this node, unique in the cluster (default: its id)")
 	f.StringVar(&c.Zone, "zone", "", "failure domain, such as a rack; replicas of a shard are spread over zones")
 	f.StringVar(&c.HTTP.Listen, "http-listen", "127.0.0.1:7001", "address for clients")
@@ -118,18 +137,18 @@ settings later with 'quorate config set'.`,
 	f.StringVar(&c.Peer.Listen, "peer-listen", "127.0.0.1:7101", "address for other nodes")
 	f.StringVar(&c.Peer.Advertise, "peer-advertise", "", "address that other nodes use (default: --peer-listen)")
 	f.StringSliceVar(&c.Join, "join", nil, "peer addresses of the cluster, the founder's first")
-	f.IntVar(&c.Expect, "expect", 1, "create a new cluster only when this many nodes have answered")
+	f.IntVar(&c.Expect, "expect", 1, "create a new cluster only when this many nodes have responded")
 	f.IntVar(&c.Initial.Count, "shards", 1, "new cluster: number of shards, cut evenly over [0-9A-Za-z]")
 	f.StringSliceVar(&c.Initial.SplitPoints, "split-points", nil, "new cluster: keys at which shards begin, instead of --shards")
 	o.settings.addTo(f)
 	f.IntVar(&o.settings.config.ReplicationFactor, "replication-factor", 3, "new cluster: copies of each shard, 1 to 7")
-	addClientFlags(f, &c.Clients)
-	addSecurity(f, c)
+	addAccess(f, c)
 	f.DurationVar(&c.Timing.Heartbeat, "heartbeat-timeout", server.DefaultTiming.Heartbeat, "a follower that does not hear from its leader for this long starts an election")
 	f.DurationVar(&c.Timing.Election, "election-timeout", server.DefaultTiming.Election, "an election that is not won in this time is restarted")
 	f.DurationVar(&c.Timing.ShutdownWait, "shutdown-wait", server.DefaultTiming.ShutdownWait, "how long a stopping node waits for requests and leadership transfers")
 	o.addLog(f)
 	o.addHidden(f)
+	addDeprecatedServe(f)
 	return cmd
 }
 
@@ -145,6 +164,10 @@ func runServe(ctx context.Context, o serveOptions, stdin io.Reader, stderr io.Wr
 	if err != nil {
 		return usageError{err}
 	}
+	for _, warning := range o.warnings {
+		log.Warn(warning)
+	}
+	o.config.Memory = readMachineMemory().choose(o.config.Memory, log)
 	config := o.config.Defaulted()
 	config.Release = thisVersion()["release"]
 	if err := config.Validate(); err != nil {

@@ -70,6 +70,7 @@ func settingShown(s *kv.Setting, c *kv.ClusterConfig) string {
 type settingFlag struct {
 	config kv.ClusterConfig
 	args   []string // the same flags for another process
+	given  []string // the names of the settings that the user has set
 }
 
 // String, Set and Type implement pflag.Value.
@@ -79,9 +80,11 @@ func (f *settingFlag) String() string { return "" }
 func (f *settingFlag) Set(text string) error {
 	f.args = append(f.args, "--setting="+text)
 	for arg := range strings.SplitSeq(text, ",") {
-		if _, err := applySetting(&f.config, arg); err != nil {
+		s, err := applySetting(&f.config, arg)
+		if err != nil {
 			return err
 		}
+		f.given = append(f.given, s.Name)
 	}
 	return nil
 }

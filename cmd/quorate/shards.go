@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -118,7 +119,6 @@ func shardID(arg string) (kv.ShardID, error) {
 func shardsSplitCommand(env lookupEnv) *cobra.Command {
 	var f clientFlags
 	var k keyFlag
-	var at string
 	cmd := &cobra.Command{
 		Use:   "split SHARD",
 		Short: "Split a shard",
@@ -126,24 +126,51 @@ func shardsSplitCommand(env lookupEnv) *cobra.Command {
 begins the right half. No data is copied, and writes wait only for milliseconds.
 'quorate shards --key KEY' shows which shard holds a key.`,
 		Example: "  quorate shards split 7\n  quorate shards split 7 --at user/m",
-		Args:    cobra.ExactArgs(1),
+		Args:    cobra.MaximumNArgs(1),
 	}
 	beginsOperation(env, cmd, &f, func(cmd *cobra.Command, c *client.Client, args []string) (client.Operation, error) {
-		id, err := shardID(args[0])
+		shard, key, err := splitArguments(cmd, args)
 		if err != nil {
 			return client.Operation{}, err
 		}
-		if at == "" && cmd.Flags().Changed("at") {
-			return client.Operation{}, usagef("--at: want a key of at least one byte")
-		}
-		if err := k.decodeAll(&at); err != nil {
+		if err := k.decodeAll(&key); err != nil {
 			return client.Operation{}, err
 		}
-		return c.SplitShard(cmd.Context(), id, at)
+		if shard == 0 {
+			holder, err := c.ShardOf(cmd.Context(), key)
+			if err != nil {
+				return client.Operation{}, err
+			}
+			shard = holder.ID
+		}
+		return c.SplitShard(cmd.Context(), shard, key)
 	})
+	cmd.Flags().String("shard", "", "")
+	deprecate(cmd.Flags(), "shard", "use 'quorate shards split SHARD --at KEY'")
 	k.addTo(cmd)
-	cmd.Flags().StringVar(&at, "at", "", "`KEY` that begins the right half (default: the shard's leader picks the middle)")
+	cmd.Flags().String("at", "", "`KEY` that begins the right half (default: the shard's leader picks the middle)")
 	return cmd
+}
+
+// splitArguments returns the shard to split, 0 for the one that holds the key, and the key, which
+// may be empty. Besides SHARD [--at KEY], it accepts the deprecated forms KEY and --shard SHARD [KEY].
+func splitArguments(cmd *cobra.Command, args []string) (shard kv.ShardID, key string, err error) {
+	at, named := cmd.Flags().Lookup("at"), cmd.Flags().Lookup("shard")
+	switch key = at.Value.String(); {
+	case at.Changed && key == "", slices.Contains(args, ""):
+		return 0, "", usagef("want a shard, and a key of at least one byte")
+	case named.Changed && !(at.Changed && len(args) > 0):
+		warnOfDeprecated(cmd)
+		shard, err = shardID(named.Value.String())
+		return shard, key + strings.Join(args, ""), err
+	case len(args) == 0:
+		return 0, "", usagef("got no arguments: want 'quorate shards split SHARD'")
+	case !at.Changed && strings.Trim(args[0], "0123456789") != "":
+		cmd.PrintErrln("warning: 'quorate shards split KEY' is deprecated: use 'quorate shards split SHARD --at KEY'")
+		return 0, args[0], nil
+	}
+	shard, err = shardID(args[0])
+	return shard, key, err
 }
 
 func shardsMergeCommand(env lookupEnv) *cobra.Command {

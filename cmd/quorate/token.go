@@ -135,7 +135,7 @@ func tokenCreateCommand(env lookupEnv) *cobra.Command {
 	flags.Var((*spanFlag)(&ttl), "ttl", "how long the token is valid, such as 30d; 0 = until it is revoked")
 	flags.StringVar(&out.path, "out", "", "write the token to this new file, with mode 0600, instead of printing it")
 	flags.BoolVar(&out.keep, "keep", false, "with --out: if the file exists, keep it and create no token")
-	flags.Float64Var(&order.Rate, "rate", 0, "limit of requests a second at each node; 0 = no limit")
+	flags.Float64Var(&order.Rate, "rate", 0, "limit of requests per second at each node; 0 = no limit")
 	return cmd
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/internal/atomicfile"
+	"github.com/quorate-db/quorate/internal/textfile"
 )
 
 // tokenEnv is the variable that holds a token. There is no such flag, because other users can
@@ -23,7 +24,7 @@ const tokenEnv = "QUORATE_TOKEN"
 // one.
 func (f *clientFlags) token() (string, error) {
 	if f.tokenFile != "" {
-		b, err := os.ReadFile(f.tokenFile)
+		b, err := textfile.Read(f.tokenFile)
 		if err != nil {
 			return "", fmt.Errorf("--token-file: %w", err)
 		}
@@ -75,7 +76,7 @@ func readStored(env lookupEnv, endpoint string) (string, error) {
 	case info.Mode().Perm()&0o077 != 0:
 		return "", fmt.Errorf("%s: other users can read this token; revoke it, and protect the file (chmod 600)", path)
 	}
-	b, err := os.ReadFile(path)
+	b, err := textfile.Read(path)
 	return strings.TrimSpace(string(b)), err
 }
 

@@ -1,12 +1,15 @@
 package console
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/quorate-db/quorate/internal/testing/sample"
 )
 
 // The policy blocks what these would find, and the page would stay blank.
@@ -62,19 +65,17 @@ func TestPolicyLeavesOutWhatWouldChangeIt(t *testing.T) {
 func TestWords(t *testing.T) {
 	node, err := exec.LookPath("node")
 	if err != nil {
-		t.Skip("node is not installed")
+		sample.Unavailable(t, "node is not installed")
 	}
 	dir := t.TempDir()
-	for from, to := range map[string]string{"web/words.js": "words.mjs", "testdata/words.test.mjs": "words.test.mjs"} {
-		text, err := os.ReadFile(from)
-		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, to), text, 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+	err = errors.Join(os.CopyFS(dir, os.DirFS("web")), os.CopyFS(dir, os.DirFS("testdata")),
+		os.WriteFile(filepath.Join(dir, "package.json"), []byte(`{"type": "module"}`), 0o600))
+	if err != nil {
+		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), node, filepath.Join(dir, "words.test.mjs")).CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
+	for _, name := range []string{"words.test.mjs", "figures.test.mjs", "zones.test.mjs"} {
+		if out, err := exec.CommandContext(t.Context(), node, filepath.Join(dir, name)).CombinedOutput(); err != nil {
+			t.Errorf("%v\n%s", err, out)
+		}
 	}
 }

@@ -66,7 +66,7 @@ var fieldsOfOthers = map[string]bool{
 // its body aliases b.
 //
 // It accepts only requests that can be read in one way: one of five methods on a path
-// below the prefix, HTTP/1.1, lines that end with CR LF and hold printable ASCII, one Host,
+// below the prefix or a probe, HTTP/1.1, lines that end with CR LF and hold printable ASCII, one Host,
 // at most one Content-Length of digits. It never decides that a request is bad.
 func (r *request) parse(b []byte) (n int, v verdict) {
 	end := bytes.Index(b, []byte("\r\n\r\n"))
@@ -112,10 +112,14 @@ func mayBecomePlain(b []byte, prefix string) bool {
 
 var methods = [...]string{http.MethodGet, http.MethodPut, http.MethodHead, http.MethodDelete, http.MethodPost}
 
+// isProbe reports whether a request is the one with which clients verify and measure a connection
+// before they use it for keys.
+func isProbe(method, target string) bool { return method == http.MethodGet && target == "/livez" }
+
 func (r *request) requestLine(line string) bool {
 	method, rest, _ := strings.Cut(line, " ")
 	target, proto, ok := strings.Cut(rest, " ")
-	if !ok || proto != "HTTP/1.1" || !strings.HasPrefix(target, r.prefix) || !printable(target) {
+	if !ok || proto != "HTTP/1.1" || !strings.HasPrefix(target, r.prefix) && !isProbe(method, target) || !printable(target) {
 		return false
 	}
 	known := false

@@ -1,34 +1,52 @@
 package access
 
-import "github.com/quorate-db/quorate/kv/kvpb"
+import (
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
+)
 
-// AppendTxn appends the operations of a transaction: what its guards look at, and
+// AppendTxn appends the operations of a transaction: what its conditions look at, and
 // both of its branches, whichever will run.
 func AppendTxn(ops []Op, txn *kvpb.Txn) []Op {
-	for _, g := range txn.GetGuards() {
-		ranged := g.GetKind() == kvpb.GuardKind_GUARD_UNCHANGED
-		ops = append(ops, Op{Act: Read, Key: g.GetKey(), Ranged: ranged, End: g.GetEndKey()})
+	for g := range kv.GuardsOf(txn) {
+		ops = append(ops, opOfGuard(g))
 	}
-	ops = appendBranch(ops, txn.GetThen())
-	return appendBranch(ops, txn.GetOtherwise())
-}
-
-func appendBranch(ops []Op, branch []*kvpb.Op) []Op {
-	for _, o := range branch {
-		ops = append(ops, opOf(o))
+	for o := range kv.OpsOf(txn) {
+		// These reach no key themselves. The operations inside an OP_TXN follow it.
+		if kind := o.GetKind(); kind != kvpb.OpKind_OP_TXN && kind != kvpb.OpKind_OP_READABLE {
+			ops = append(ops, opOf(o))
+		}
 	}
 	return ops
 }
 
-// opOf returns what an operation does. An unknown kind counts as a write.
+// opOfGuard returns what a condition reads.
+func opOfGuard(g *kvpb.Guard) Op {
+	switch g.GetKind() {
+	case kvpb.GuardKind_GUARD_EXISTS, kvpb.GuardKind_GUARD_ABSENT, kvpb.GuardKind_GUARD_VERSION_EQ, kvpb.GuardKind_GUARD_VERSION_NE,
+		kvpb.GuardKind_GUARD_VALUE_EQ, kvpb.GuardKind_GUARD_AT_LEAST, kvpb.GuardKind_GUARD_AT_MOST:
+		return Op{Act: Read, Key: g.Key}
+	case kvpb.GuardKind_GUARD_COMPARE:
+		return Op{Act: Read, Ranged: len(g.EndKey) > 0, Key: g.Key, End: g.EndKey}
+	case kvpb.GuardKind_GUARD_UNCHANGED:
+		return Op{Act: Read, Ranged: true, Key: g.Key, End: g.EndKey}
+	default:
+		return Op{Act: Unlisted}
+	}
+}
+
+// opOf returns what an operation does.
 func opOf(o *kvpb.Op) Op {
-	op := Op{Act: Write, Key: o.GetKey()}
 	switch o.GetKind() {
 	case kvpb.OpKind_OP_GET:
-		op.Act = Read
+		return Op{Act: Read, Key: o.Key}
+	case kvpb.OpKind_OP_PUT, kvpb.OpKind_OP_DELETE, kvpb.OpKind_OP_ADD, kvpb.OpKind_OP_TOUCH, kvpb.OpKind_OP_LOAD:
+		return Op{Act: Write, Key: o.Key}
+	case kvpb.OpKind_OP_GRANT, kvpb.OpKind_OP_RENEW, kvpb.OpKind_OP_REVOKE, kvpb.OpKind_OP_COMPACT:
+		return Op{Act: Write, Ranged: true, Key: o.Key, End: kv.PrefixEnd(o.Key)} // the key is the keyspace's prefix
 	case kvpb.OpKind_OP_DELETE_RANGE:
-		op.Ranged, op.End = true, o.GetEndKey()
+		return Op{Act: Write, Ranged: true, Key: o.Key, End: o.EndKey}
 	default:
+		return Op{Act: Unlisted}
 	}
-	return op
 }

@@ -21,6 +21,9 @@ const (
 	View
 	// Administer changes the cluster or its tokens.
 	Administer
+	// Unlisted is a kind of condition or operation that this package does not know. It may reach
+	// other keys than its own, so no policy allows it.
+	Unlisted
 )
 
 // Op is one operation of a request. Only Read and Write name keys: Key alone, or with
@@ -45,6 +48,8 @@ func (op *Op) Needs() string {
 		return "the role reader on all keys, or admin"
 	case Administer:
 		return "the role admin"
+	case Unlisted:
+		return "a role that no token has"
 	}
 	text := "the role " + string(role) + " on "
 	show := func(key []byte) string { return strconv.Quote(string(key[:min(len(key), keyShownMax)])) }

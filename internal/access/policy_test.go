@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate-db/quorate/internal/sample"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -163,7 +163,7 @@ func randomTree(r *rand.Rand) (*kvpb.Txn, []Op) {
 	some := func() []byte { return []byte(world[r.IntN(len(world))]) }
 	for range r.IntN(3) {
 		k := some()
-		g := &kvpb.Guard{Key: k, Kind: kvpb.GuardKind(r.IntN(9))}
+		g := &kvpb.Guard{Key: k, Kind: kvpb.GuardKind(1 + r.IntN(8))}
 		txn.Guards = append(txn.Guards, g)
 		if g.Kind != kvpb.GuardKind_GUARD_UNCHANGED {
 			want = append(want, Op{Act: Read, Key: k})
@@ -174,7 +174,7 @@ func randomTree(r *rand.Rand) (*kvpb.Txn, []Op) {
 	}
 	branch := func() (ops []*kvpb.Op) {
 		for range r.IntN(3) {
-			o := &kvpb.Op{Key: some(), Kind: kvpb.OpKind(r.IntN(7))} // one kind more than there are
+			o := &kvpb.Op{Key: some(), Kind: kvpb.OpKind(1 + r.IntN(6))}
 			ops = append(ops, o)
 			switch o.Kind {
 			case kvpb.OpKind_OP_GET:
@@ -240,6 +240,21 @@ func TestNeeds(t *testing.T) {
 	} {
 		if got := op.Needs(); got != want {
 			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}
+
+// Every kind of the protocol is listed, and no other is allowed, not even to an administrator.
+func TestUnlistedKindsAreRefused(t *testing.T) {
+	p, key := NewPolicy([]kv.Grant{{Role: kv.RoleAdmin}}), []byte("k")
+	for kind := int32(-1); kind < 64; kind++ {
+		op, guard := []*kvpb.Op{{Kind: kvpb.OpKind(kind), Key: key}}, []*kvpb.Guard{{Kind: kvpb.GuardKind(kind), Key: key}}
+		for txn, names := range map[*kvpb.Txn]map[int32]string{
+			{Then: op}: kvpb.OpKind_name, {Otherwise: op}: kvpb.OpKind_name, {Guards: guard}: kvpb.GuardKind_name,
+		} {
+			if got, want := p.Allows(AppendTxn(nil, txn)...), kind != 0 && names[kind] != ""; got != want {
+				t.Errorf("%v: allowed %t, want %t", txn, got, want)
+			}
 		}
 	}
 }

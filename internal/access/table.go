@@ -3,6 +3,7 @@ package access
 import (
 	"crypto/subtle"
 	"math"
+	"strings"
 
 	"golang.org/x/time/rate"
 
@@ -18,12 +19,15 @@ type Credential struct {
 
 // Table holds all tokens of a cluster, compiled. It is immutable except for the state of its
 // rate limiters. A request keeps using the table with which it began.
-type Table struct{ byID map[string]*Credential }
+type Table struct {
+	byID         map[string]*Credential
+	byCommonName map[string][]*Credential
+}
 
 // NewTable compiles tokens. It reuses the unchanged ones of old, so that their rate limiters
 // keep their state. Old may be nil.
 func NewTable(tokens []kv.Token, old *Table) *Table {
-	t := &Table{byID: make(map[string]*Credential, len(tokens))}
+	t := &Table{byID: make(map[string]*Credential, len(tokens)), byCommonName: map[string][]*Credential{}}
 	for i := range tokens {
 		id := tokens[i].ID
 		// A token never changes: under the same id and hash it is the same.
@@ -36,6 +40,11 @@ func NewTable(tokens []kv.Token, old *Table) *Table {
 			c.Limiter = rate.NewLimiter(rate.Limit(r), burst(r))
 		}
 		t.byID[id] = c
+	}
+	for i := range tokens {
+		if name, ok := strings.CutPrefix(tokens[i].Name, certificatePrefix); ok {
+			t.byCommonName[name] = append(t.byCommonName[name], t.byID[tokens[i].ID])
+		}
 	}
 	return t
 }

@@ -20,37 +20,51 @@ const module = "github.com/quorate-db/quorate"
 // arrows lists, for each package, the packages of this repository that its non-test code may
 // import. An entry covers subpackages without their own entry. Everything may import kv.
 var arrows = map[string][]string{
-	"kv":                    {"kv"},
-	"store":                 {"kv", "store"},
-	"raftnode":              {"kv", "raftnode"},
-	"raftnode/peer":         {"kv"},
-	"raftnode/raftlog":      {"kv"},
-	"router":                {"kv", "router"},
-	"placement":             {"kv", "placement", "internal/access"},
-	"placement/meta":        {"kv", "placement/metapb", "internal/access"},
-	"placement/metapb":      {"kv"},
-	"placement/metatest":    {"kv", "placement/metapb"},
-	"placement/plan":        {"kv", "placement/meta", "placement/metapb"},
-	"httpd":                 {"kv", "internal/access"},
-	"httpd/h1":              {},
-	"httpd/console":         {},
-	"client":                {"kv"},
-	"metrics":               {"kv"},
-	"internal/access":       {"kv"},
-	"internal/arch":         {},
-	"internal/pki":          {"kv"},
-	"internal/audit":        {},
-	"internal/faultfs":      {},
-	"internal/sample":       {},
-	"internal/simnet":       {"kv", "raftnode/peer"},
-	"internal/atomicfile":   {},
-	"internal/backup":       {"kv", "client", "internal/atomicfile"},
-	"internal/bench":        {"kv", "client", "internal/bench"},
-	"internal/localcluster": {},
-	"internal/server":       {"kv", "store", "raftnode", "router", "placement", "httpd", "metrics", "internal"},
-	"internal/sim":          {"kv", "store", "raftnode", "router", "placement", "internal"},
-	"cmd":                   {"kv", "store", "raftnode", "router", "placement", "httpd", "client", "metrics", "internal", "cmd"},
-	"test":                  {"kv", "client", "internal", "test"},
+	"kv":                       {"kv"},
+	"store":                    {"kv", "store"},
+	"raftnode":                 {"kv", "raftnode"},
+	"raftnode/peer":            {"kv"},
+	"raftnode/raftlog":         {"kv", "internal/pebblepace"},
+	"store/engine":             {"kv", "internal/pebblepace"},
+	"internal/pebblepace":      {},
+	"router":                   {"kv", "router"},
+	"placement":                {"kv", "placement", "internal/access"},
+	"placement/meta":           {"kv", "placement/metapb", "internal/access"},
+	"placement/metapb":         {"kv"},
+	"placement/metatest":       {"kv", "placement/metapb"},
+	"placement/plan":           {"kv", "placement/meta", "placement/metapb"},
+	"httpd":                    {"kv", "internal/access", "internal/gateway"},
+	"httpd/h1":                 {},
+	"httpd/console":            {},
+	"client":                   {"kv"},
+	"metrics":                  {"kv"},
+	"internal/access":          {"kv"},
+	"internal/gateway":         {"kv", "internal/access"},
+	"internal/etcdapi":         {"kv", "internal/gateway"},
+	"internal/arch":            {},
+	"internal/pki":             {"kv", "internal/textfile"},
+	"internal/audit":           {},
+	"internal/auth":            {"kv", "placement/meta", "raftnode/peer", "internal/access", "internal/atomicfile", "internal/audit"},
+	"internal/testing/pinned":  {},
+	"internal/testing/faultfs": {},
+	"internal/testing/sample":  {},
+	"internal/testing/simnet":  {"kv", "raftnode/peer"},
+	"internal/atomicfile":      {},
+	"internal/backup":          {"kv", "client", "internal/atomicfile", "internal/bulk"},
+	"internal/bulk":            {"kv", "client"},
+	"internal/etcdimport":      {"kv", "client", "internal/bulk"},
+	"internal/textfile":        {},
+	"internal/transfer":        {"kv", "client", "internal/bulk"},
+	"internal/bench":           {"kv", "client", "internal/bench"},
+	"internal/distant":         {},
+	"internal/job":             {},
+	"internal/localcluster":    {},
+	"internal/devcluster":      {"client", "internal/atomicfile", "internal/distant", "internal/localcluster", "internal/pki"},
+	"internal/shards":          {"kv", "store", "raftnode", "router", "placement"},
+	"internal/server":          {"kv", "store", "raftnode", "router", "placement", "httpd", "metrics", "internal"},
+	"internal/testing/sim":     {"kv", "store", "raftnode", "router", "placement", "internal"},
+	"cmd":                      {"kv", "store", "raftnode", "router", "placement", "httpd", "client", "metrics", "internal", "cmd"},
+	"test":                     {"kv", "client", "internal", "test"},
 }
 
 // confined lists libraries that only the named packages may import.
@@ -58,10 +72,12 @@ var confined = map[string][]string{
 	"github.com/hashicorp/raft":               {"raftnode", "raftnode/raftlog"},
 	"github.com/hashicorp/raft-boltdb":        {"raftnode/raftlog"},
 	"go.etcd.io/bbolt":                        {"raftnode/raftlog"},
+	"go.etcd.io/etcd":                         {"internal/etcdapi", "internal/etcdimport"},
+	"google.golang.org/grpc":                  {"internal/etcdapi", "internal/etcdimport"},
 	"github.com/gorilla/mux":                  {"httpd"},
 	"github.com/prometheus/client_golang":     {"metrics"},
 	"github.com/spf13/cobra":                  {"cmd"},
-	"github.com/cockroachdb/pebble":           {"store/engine", "raftnode/raftlog"},
+	"github.com/cockroachdb/pebble":           {"store/engine", "raftnode/raftlog", "internal/pebblepace"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"internal/bench"},
 	module + "/kv/api":                        {"httpd", "client", "internal/backup"},
 	"github.com/klauspost/compress":           {"internal/backup"},
@@ -160,6 +176,20 @@ func forbidden(rel string, imports, allowed []string) []string {
 	return bad
 }
 
+func TestOnlyTestsUseTestMachinery(t *testing.T) {
+	for _, p := range listPackages(t) {
+		rel := strings.TrimPrefix(p.ImportPath, module+"/")
+		if within(rel, "test") || within(rel, "internal/testing") {
+			continue
+		}
+		for _, imported := range p.Imports {
+			if within(imported, module+"/internal/testing") {
+				t.Errorf("%s imports %s outside its tests", rel, imported)
+			}
+		}
+	}
+}
+
 func TestForbiddenFindsAWrongArrow(t *testing.T) {
 	got := forbidden("router", []string{module + "/kv", module + "/raftnode", "fmt"}, arrows["router"])
 	if !slices.Equal(got, []string{"raftnode"}) {
@@ -181,6 +211,22 @@ func TestConfinedLibraries(t *testing.T) {
 				if !slices.ContainsFunc(users, func(r string) bool { return within(rel, r) }) {
 					t.Errorf("%s imports %s, which is confined to %v", rel, imp, users)
 				}
+			}
+		}
+	}
+}
+
+// The gateway serves every protocol, so it speaks none.
+func TestGatewayKnowsNoProtocol(t *testing.T) {
+	packages := listPackages(t)
+	i := slices.IndexFunc(packages, func(p goPackage) bool { return p.ImportPath == module+"/internal/gateway" })
+	if i < 0 {
+		t.Fatal("there is no package internal/gateway")
+	}
+	for _, imp := range packages[i].Imports {
+		for _, protocol := range []string{"net/http", "net/url", "encoding/json", "google.golang.org/grpc"} {
+			if within(imp, protocol) {
+				t.Errorf("internal/gateway imports %s: that belongs in an edge, such as httpd", imp)
 			}
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/quorate-db/quorate/internal/testing/sample"
 )
 
 // columnsMax is the width of the documentation, apart from tables and code.
@@ -23,7 +25,7 @@ func markdown(t *testing.T) map[string]string {
 	cmd.Dir = root(t)
 	out, err := cmd.Output()
 	if err != nil {
-		t.Skipf("no list of files: %v", err)
+		sample.Unavailable(t, "no list of files: %v", err)
 	}
 	pages := map[string]string{}
 	for _, path := range strings.Fields(string(out)) {

@@ -3,6 +3,7 @@ package atomicfile
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 )
@@ -10,12 +11,19 @@ import (
 // Write replaces a file, or creates it, for its owner alone. After a crash, the file has either the
 // old content or the new.
 func Write(path string, data []byte) error {
+	return Stream(path, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
+}
+
+// Stream is Write for content that fill writes. If fill fails, the file stays as it was.
+func Stream(path string, fill func(io.Writer) error) error {
 	part, err := os.CreateTemp(filepath.Dir(path), ".new-*") // with mode 0600
 	if err != nil {
 		return err
 	}
-	_, err = part.Write(data)
-	err = errors.Join(err, part.Sync(), part.Close())
+	err = errors.Join(fill(part), part.Sync(), part.Close())
 	if err == nil {
 		err = os.Rename(part.Name(), path)
 	}

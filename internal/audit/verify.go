@@ -26,9 +26,13 @@ type parsed struct {
 	Time     string `json:"time"`
 	Prev     string `json:"prev"`
 	Unlogged uint64 `json:"unlogged"`
+	Format   int    `json:"format"` // absent in format 1
 	hash     string // as it is written in the line
 	sum      string // as it is
 }
+
+// lineFormat is the newest format of a line. Lines of a later one name it in the member "format".
+const lineFormat = 1
 
 // parse reads a line without its line break.
 func parse(text []byte) (*parsed, error) {
@@ -40,6 +44,9 @@ func parse(text []byte) (*parsed, error) {
 	p := &parsed{hash: string(text[at+len(hashMember) : len(text)-2])}
 	if err := json.Unmarshal(body, p); err != nil {
 		return nil, fmt.Errorf("not a line of an audit log: %w", err)
+	}
+	if p.Format > lineFormat {
+		return nil, fmt.Errorf("format %d of the audit log is not known to this release (newest: %d): use a newer release", p.Format, lineFormat)
 	}
 	sum := sha256.Sum256(body)
 	p.sum = hex.EncodeToString(sum[:])

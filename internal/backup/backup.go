@@ -1,5 +1,5 @@
-// Package backup writes the keys of a cluster to a directory, a web server or a bucket, checks such
-// copies and restores them.
+// Package backup writes the keys and placement rules of a cluster to a directory, a web server or a
+// bucket, checks such copies and restores them.
 // It talks to the cluster through the public client.
 //
 // A Target holds any number of bases, and changes between them:
@@ -12,12 +12,15 @@
 // without a gap lead from a base to a later moment. No two writers use the same name, so that one
 // that fails removes nothing of the other.
 //
+// A target may hold the backups of several clusters, for example after a lost cluster was replaced.
+// An index and the name of a file of changes carry the cluster's id. Each operation works on the
+// history of one cluster, and leaves the others alone.
+//
 // Every byte is covered by a sum: files of keys by their index, the index by itself, and changes by
 // their name. Nothing is restored from a backup of which any part is missing or damaged.
 package backup
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -28,9 +31,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/bulk"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -42,18 +46,28 @@ const (
 	fileExt    = ".zst"
 )
 
-// indexFormat is the format that this release writes, and the only one that it reads.
-const indexFormat = 1
+// The formats that this release reads and writes. That of an index covers the files of its base. A
+// file of changes has its format in the first line, and has format 1 without that line.
+const (
+	// formatKeys has only keys. Clusters without rules and keyspaces get it, so that earlier releases
+	// can restore them.
+	formatKeys = 1
+	// formatRules adds all placement rules to an index, and to the first line of a file of changes.
+	// It also adds the keyspaces to an index, and revisions and leases to their keys.
+	formatRules = 2
+)
 
 // Index describes a base.
 type Index struct {
-	Format  int        `json:"format"`
-	Cluster string     `json:"cluster"` // the cluster's id
-	Version kv.Version `json:"version,string"`
-	Keys    int64      `json:"keys"`
-	Bytes   int64      `json:"bytes"` // of keys and values
-	Files   []File     `json:"files"`
-	Sum     string     `json:"sha256"` // of this document without these digits
+	Format    int           `json:"format"`
+	Cluster   string        `json:"cluster"` // the cluster's id
+	Version   kv.Version    `json:"version,string"`
+	Keys      int64         `json:"keys"`
+	Bytes     int64         `json:"bytes"` // of keys and values
+	Files     []File        `json:"files"`
+	Rules     []client.Rule `json:"rules,omitempty"`
+	Keyspaces []Keyspace    `json:"keyspaces,omitempty"`
+	Sum       string        `json:"sha256"` // of this document without these digits
 }
 
 // File is a part of a base.
@@ -72,6 +86,7 @@ type Backup struct {
 	Gap kv.Version
 
 	target  Target
+	name    string // of the index
 	changes []changes
 }
 
@@ -124,14 +139,6 @@ func baseVersion(name string) kv.Version {
 	return parsePadded(version)
 }
 
-// listBases returns the names of all complete bases, the oldest first.
-func listBases(ctx context.Context, t Target) ([]string, error) {
-	names, err := t.List(ctx, baseDir)
-	return slices.DeleteFunc(names, func(name string) bool {
-		return !strings.HasSuffix(name, indexExt) || baseVersion(name) == 0
-	}), err
-}
-
 // listChanges returns all files of changes by their first version.
 func listChanges(ctx context.Context, t Target) (all []changes, err error) {
 	names, err := t.List(ctx, changesDir)
@@ -143,80 +150,9 @@ func listChanges(ctx context.Context, t Target) (all []changes, err error) {
 	return all, err
 }
 
-// Open returns the newest backup, or the one that can restore a version. It reads an index alone.
-func Open(ctx context.Context, t Target, at kv.Version) (*Backup, error) {
-	names, err := listBases(ctx, t)
-	if err != nil {
-		return nil, err
-	}
-	if len(names) == 0 {
-		return nil, fmt.Errorf("no complete backup in %s", t)
-	}
-	i := len(names) - 1
-	for at != 0 && baseVersion(names[i]) > at {
-		if i--; i < 0 {
-			return nil, fmt.Errorf("the oldest backup in %s is of %s", t, moment(baseVersion(names[0])))
-		}
-	}
-	all, err := listChanges(ctx, t)
-	if err != nil {
-		return nil, err
-	}
-	b, err := openBase(ctx, t, names[i], all, at)
-	if err == nil && b.Through < at {
-		err = fmt.Errorf("cannot restore the state of %s: the changes after the backup of %s end at %s", moment(at), moment(b.Version), moment(b.Through))
-	}
-	return b, err
-}
-
-// List returns all backups without their files of keys, the oldest first. If the indexes of some are
-// damaged, it returns the others with an error.
-func List(ctx context.Context, t Target) ([]*Backup, error) {
-	names, err := listBases(ctx, t)
-	if err != nil {
-		return nil, err
-	}
-	all, err := listChanges(ctx, t)
-	if err != nil {
-		return nil, err
-	}
-	var out []*Backup
-	var bad error
-	for _, name := range names {
-		b, err := openBase(ctx, t, name, all, 0)
-		switch {
-		case errors.Is(err, errDamaged):
-			bad = errors.Join(bad, err)
-		case err != nil:
-			return nil, err
-		default:
-			out = append(out, b)
-		}
-	}
-	return out, bad
-}
-
 // moment shows a version with its time.
 func moment(v kv.Version) string {
 	return fmt.Sprintf("%s (version %s)", v.Time().Format(time.DateTime), v)
-}
-
-// openBase reads the index of a base, and finds the changes after it up to a version, 0 = all.
-func openBase(ctx context.Context, t Target, name string, all []changes, until kv.Version) (*Backup, error) {
-	path := baseDir + "/" + name
-	data, err := t.Get(ctx, path)
-	if err != nil {
-		return nil, err
-	}
-	b := &Backup{target: t}
-	if json.Unmarshal(data, &b.Index) != nil || sumOf(bytes.Replace(data, []byte(b.Sum), nil, 1)) != b.Sum || b.Version != baseVersion(name) {
-		return nil, fmt.Errorf("%s in %s is %w", path, t, errDamaged)
-	}
-	if b.Format != indexFormat {
-		return nil, fmt.Errorf("%s in %s has format %d, this release reads %d: use the release that wrote it", path, t, b.Format, indexFormat)
-	}
-	b.follow(all, until)
-	return b, nil
 }
 
 // follow finds the changes after a base.
@@ -260,7 +196,7 @@ func sumOf(data []byte) string {
 }
 
 // Progress counts keys, for a progress bar.
-type Progress struct{ Done, Total atomic.Int64 }
+type Progress = bulk.Progress
 
 // Verify reads the whole backup and reports everything that is missing or damaged.
 func (b *Backup) Verify(ctx context.Context, p *Progress) error {
@@ -268,13 +204,19 @@ func (b *Backup) Verify(ctx context.Context, p *Progress) error {
 	var all error
 	err := b.read(ctx, func(f part, data []byte, err error) error {
 		if err == nil {
-			err = f.unpack(data, func(*line) error { p.Done.Add(1); return nil })
+			_, err = f.unpack(data, func(*line) error { p.Done.Add(1); return nil })
 		}
 		all = errors.Join(all, err)
 		return nil
 	})
-	if b.Gap != 0 {
-		all = errors.Join(all, fmt.Errorf("%s lacks the changes between %s and %s", b.target, moment(b.Through), moment(b.Gap)))
+	return errors.Join(err, all, b.checkGap())
+}
+
+// checkGap returns an error if the target has later changes than those that can be restored.
+func (b *Backup) checkGap() error {
+	if b.Gap == 0 {
+		return nil
 	}
-	return errors.Join(err, all)
+	return fmt.Errorf("%s lacks the changes between %s and %s; --at %s selects the last state before them",
+		b.target, moment(b.Through), moment(b.Gap), b.Through)
 }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -24,26 +25,44 @@ import (
 type cluster struct {
 	*client.Client
 	data *memdata.Store
+	url  string
+	id   atomic.Value // string
 	// answered is called after each request.
 	answered atomic.Value // func(*http.Request)
+}
+
+// named is a cluster whose id a test can change.
+type named struct {
+	*clusterState
+	id *atomic.Value
+}
+
+type clusterState = memdata.Cluster
+
+func (n named) Cluster(ctx context.Context) (kv.ClusterInfo, error) {
+	info, err := n.clusterState.Cluster(ctx)
+	info.ID = n.id.Load().(string)
+	return info, err
 }
 
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
 	c := &cluster{data: memdata.New(1, 7)}
 	c.answered.Store(func(*http.Request) {})
+	c.id.Store("memory")
 	state := &memdata.Cluster{}
 	var shards []kv.ShardInfo
 	for i, start := range []string{"", "g", "p"} {
 		shards = append(shards, kv.ShardInfo{Descriptor: &kvpb.ShardDescriptor{Shard: uint64(i + 2), Start: []byte(start)}, Keys: 10})
 	}
 	state.Set(nil, shards)
-	edge := httpd.New(httpd.Options{Data: c.data, Cluster: state, Admin: memdata.NewAdmin(state), Health: state, Self: 1}).Handler()
+	edge := httpd.New(httpd.Options{Data: c.data, Cluster: named{state, &c.id}, Admin: memdata.NewAdmin(state), Health: state, Self: 1}).Handler()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		edge.ServeHTTP(w, r)
 		c.answered.Load().(func(*http.Request))(r)
 	}))
 	t.Cleanup(server.Close)
+	c.url = server.URL
 	var err error
 	if c.Client, err = client.New(client.Config{Endpoints: []string{server.URL}}); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -18,8 +19,16 @@ import (
 // fileBytes is how much of keys and values one file holds, about.
 const fileBytes = 32 << 20
 
+// header is the first line of a file of changes. It has no version, so releases that do not know
+// it skip it.
+type header struct {
+	Format int           `json:"format,omitempty"`
+	Rules  []client.Rule `json:"rules,omitempty"` // formatRules: all that the cluster had at the end of the file
+}
+
 // line is a key, or a change of one. Its form is that of scans and watches.
 type line struct {
+	header
 	Type        client.WatchEventType `json:"type,omitempty"` // "" = EventPut
 	Key         *string               `json:"key,omitempty"`
 	KeyB64      []byte                `json:"key_b64,omitempty"`
@@ -29,10 +38,18 @@ type line struct {
 	Previous    kv.Version            `json:"previous,string,omitempty"` // of EventTouch: the key's version
 	ContentType string                `json:"content_type,omitempty"`
 	Expires     time.Time             `json:"expires,omitzero"`
+
+	Revision       int64       `json:"revision,omitempty"`
+	CreateRevision int64       `json:"create_revision,omitempty"`
+	Writes         int64       `json:"writes,omitempty"`
+	Lease          int64       `json:"lease,string,omitempty"`
+	LeaseTTL       kv.Duration `json:"lease_ttl,omitzero"`
 }
 
 func lineOf(item *client.Item) *line {
 	l := &line{Version: item.Version, ContentType: item.ContentType, Expires: item.Expires.UTC()}
+	l.Revision, l.CreateRevision, l.Writes = item.Revision, item.CreateRevision, item.Writes
+	l.Lease, l.LeaseTTL = item.Lease, kv.Duration(item.LeaseTTL)
 	l.Key, l.KeyB64 = api.Encode(item.Key)
 	l.Value, l.ValueB64 = api.Encode(item.Value)
 	return l
@@ -82,24 +99,45 @@ func (p *packer) finish() ([]byte, error) {
 	return p.buf.Bytes(), err
 }
 
-// unpack calls each with every line of a file and returns their number.
-func unpack(data []byte, each func(*line) error) (lines int64, err error) {
+// finishChanges returns a file of changes. The header is known last, so it is a separate zstd frame.
+func (p *packer) finishChanges(h header) ([]byte, error) {
+	first := newPacker()
+	if err := first.json.Encode(h); err != nil {
+		return nil, err
+	}
+	head, headErr := first.finish()
+	body, err := p.finish()
+	return append(head, body...), errors.Join(headErr, err)
+}
+
+// unpack calls each with every line of a file but its header. It returns the header, if there is one,
+// and the number of the other lines.
+func unpack(data []byte, each func(*line) error) (h header, lines int64, err error) {
 	unzip, err := zstd.NewReader(bytes.NewReader(data), zstd.WithDecoderConcurrency(1))
 	if err != nil {
-		return 0, err
+		return h, 0, err
 	}
 	defer unzip.Close()
-	for in := json.NewDecoder(unzip); ; lines++ {
+	for in := json.NewDecoder(unzip); ; {
 		l := &line{}
 		err := in.Decode(l)
 		if errors.Is(err, io.EOF) {
-			return lines, nil
+			return h, lines, nil
 		}
-		if err != nil {
-			return lines, fmt.Errorf("damaged after %d keys: %w", lines, err)
+		switch {
+		case l.Format < 0 || l.Format > formatRules:
+			return h, lines, fmt.Errorf("the file has format %d, this release reads up to %d: %w", l.Format, formatRules, errFormat)
+		case err != nil:
+			return h, lines, fmt.Errorf("damaged after %d keys: %w", lines, err)
+		case l.Format != 0:
+			h = l.header
+			continue
+		case !slices.Contains([]client.WatchEventType{"", client.EventPut, client.EventDelete, client.EventTouch}, l.Type):
+			return h, lines, fmt.Errorf("unknown type of change %q: %w", l.Type, errFormat)
 		}
+		lines++
 		if err := each(l); err != nil {
-			return lines, err
+			return h, lines, err
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -29,12 +30,14 @@ type Following struct {
 	// Log is called with a line of text when something happens that an operator may want to know.
 	Log func(string)
 
-	every time.Duration // how often changes are written; tests write more often
+	every time.Duration    // how often changes are written; tests write more often
+	now   func() time.Time // the clock with which versions are compared
 }
 
 // Follow writes all changes of a cluster to a target until ctx ends, and a base if there is none
 // that they join. It continues where the changes in the target end. If the cluster no longer has
-// those that come next, Follow writes another base.
+// those that come next, or its keyspaces change, Follow writes another base. If another cluster takes
+// its place, Follow fails.
 //
 // Several may follow into one target: each writes files that are complete.
 func Follow(ctx context.Context, c *client.Client, t Target, o Following) error {
@@ -45,6 +48,10 @@ func Follow(ctx context.Context, c *client.Client, t Target, o Following) error 
 	if o.every == 0 {
 		o.every = changesEvery
 	}
+	if o.now == nil {
+		o.now = time.Now
+	}
+	o.Keep.Cluster = cluster.ID
 	f := &follower{client: c, target: t, cluster: cluster.ID, Following: o}
 	if err := f.resume(ctx); err != nil {
 		return err
@@ -54,10 +61,16 @@ func Follow(ctx context.Context, c *client.Client, t Target, o Following) error 
 	}
 	for {
 		err := f.run(ctx)
-		if client.CodeOf(err) != kv.CodeCursorExpired {
+		why := "the cluster no longer has the changes after " + moment(f.since)
+		if errors.Is(err, errKeyspacesChanged) {
+			why = "the keyspaces have changed after " + moment(f.since)
+		} else if client.CodeOf(err) != kv.CodeCursorExpired {
 			return err
 		}
-		f.Log(fmt.Sprintf("the cluster no longer has the changes after %s: beginning again with all keys", moment(f.since)))
+		if err := checkCluster(ctx, c, f.cluster); err != nil {
+			return err
+		}
+		f.Log(why + ": beginning again with all keys")
 		f.since = 0
 		f.based.Store(0)
 	}
@@ -76,28 +89,42 @@ type follower struct {
 	out     *packer    // the changes above since, up to through
 	through kv.Version // of archive
 	written time.Time  // when since was last changed
+
+	rules      []client.Rule // of the cluster, when catchUp began; of archive
+	savedRules []client.Rule // in the target; of archive
+	// hadRules is set once the target has rules. From then on all files list them, even if none is left.
+	hadRules atomic.Bool
+
+	keyspaces []Keyspace // of the base that the changes join
 }
 
 // resume finds out where the changes in the target end.
 func (f *follower) resume(ctx context.Context) error {
-	all, err := List(ctx, f.target)
-	if errors.Is(err, errDamaged) {
-		f.Log(err.Error())
-	} else if err != nil {
+	c, err := readCatalog(ctx, f.target)
+	if err != nil {
 		return err
 	}
-	for _, b := range slices.Backward(all) {
-		if b.Cluster != f.cluster {
-			continue
-		}
+	if err := c.unreadableError(); err != nil {
+		f.Log(err.Error())
+	}
+	if note := Others(c.bases, f.cluster); note != "" {
+		f.Log(note)
+	}
+	for _, b := range slices.Backward(c.of(f.cluster)) {
+		b.follow(c.changes, 0)
 		if f.based.Load() == 0 {
 			f.based.Store(uint64(b.Version))
-			f.since = b.Version
+			f.since, f.keyspaces = b.Version, b.Keyspaces
+			f.noteRules(header{Format: b.Format, Rules: b.Rules})
 		}
 		if n := len(b.changes); n > 0 {
 			f.since = b.Through
 			last := b.parts()[len(b.Files)+n-1]
-			_, err := b.fetch(ctx, last)
+			data, err := b.fetch(ctx, last)
+			if err == nil { // lines that cannot be read are for Verify to report
+				h, _ := last.unpack(data, func(*line) error { return nil })
+				f.noteRules(h)
+			}
 			if errors.Is(err, errDamaged) || errors.Is(err, errMissing) { // an interrupted Put has left it, or another writer removes it
 				f.Log(err.Error())
 				f.since, err = last.after, f.target.Delete(ctx, last.path)
@@ -108,9 +135,22 @@ func (f *follower) resume(ctx context.Context) error {
 	return nil
 }
 
+// noteRules records the rules of a file that is in the target.
+func (f *follower) noteRules(h header) {
+	if h.Format == formatRules {
+		f.savedRules = h.Rules
+		f.hadRules.Store(true)
+	}
+}
+
 // run follows until there is an error. Changes are archived while a base is written, so that no
 // moment after it is missing.
-func (f *follower) run(ctx context.Context) error {
+func (f *follower) run(ctx context.Context) (err error) {
+	if f.since == 0 {
+		if f.keyspaces, err = readKeyspaces(ctx, f.client); err != nil {
+			return err
+		}
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	began := make(chan struct{})
 	group.Go(func() error { return f.archive(ctx, sync.OnceFunc(func() { close(began) })) })
@@ -143,28 +183,45 @@ func (f *follower) archive(ctx context.Context, began func()) error {
 }
 
 // catchUp writes the changes up to now. If clocks differ, it may take longer, and writes later ones too.
-func (f *follower) catchUp(ctx context.Context, began func()) error {
-	now, marks := time.Now(), 0
-	for e, err := range f.client.Watch(ctx, client.Watch{Since: f.through, Touches: true}) {
+func (f *follower) catchUp(ctx context.Context, began func()) (err error) {
+	if f.rules, err = readRules(ctx, f.client); err != nil {
+		return err
+	}
+	if err := checkKeyspaces(ctx, f.client, f.keyspaces); err != nil {
+		return err
+	}
+	now, marks := f.now(), 0
+	for e, err := range f.client.Watch(ctx, client.Watch{Since: f.through, Cluster: f.cluster, Touches: true}) {
 		if err != nil {
 			return err
 		}
-		if f.since == 0 {
+		if e.Cluster != "" && e.Cluster != f.cluster {
+			return replaced(f.cluster, e.Cluster)
+		}
+		delayed := e.Waiting != "" // such a mark says that the watch is not current
+		if f.since == 0 && delayed {
+			continue
+		} else if f.since == 0 {
 			f.since = e.Version
 		}
 		began()
-		if e.Type == client.EventMark {
+		if e.Type != client.EventMark {
+			if err := f.out.add(lineOfChange(&e), &e.Item); err != nil {
+				return err
+			}
+		} else if !delayed {
 			marks++
-		} else if err := f.out.add(lineOfChange(&e), &e.Item); err != nil {
-			return err
 		}
 		if e.More {
 			continue
 		}
 		f.through = e.Version
-		done := marks > 1 || !e.Version.Time().Before(now) // the first mark is where the watch begins
+		// The first mark is where the watch begins. A time in the future does not show how far it has come.
+		at := e.Version.Time()
+		done := marks > 1 || !at.Before(now) && at.Sub(f.now()) < time.Second
 		age := time.Since(f.written)
-		if f.out.bytes >= fileBytes || f.out.keys > 0 && (done || age >= f.every) || age >= quietEvery {
+		due := done || age >= f.every
+		if f.out.bytes >= fileBytes || due && (f.out.keys > 0 || !reflect.DeepEqual(f.rules, f.savedRules)) || age >= quietEvery {
 			if err := f.put(ctx); err != nil {
 				return err
 			}
@@ -181,7 +238,17 @@ func (f *follower) put(ctx context.Context) error {
 	if f.through == f.since {
 		return nil
 	}
-	data, err := f.out.finish()
+	if err := checkCluster(ctx, f.client, f.cluster); err != nil {
+		return err
+	}
+	if err := checkKeyspaces(ctx, f.client, f.keyspaces); err != nil {
+		return err
+	}
+	h := header{Format: formatKeys}
+	if f.rules != nil || f.keyspaces != nil || f.hadRules.Load() {
+		h = header{Format: formatRules, Rules: f.rules}
+	}
+	data, err := f.out.finishChanges(h)
 	if err != nil {
 		return err
 	}
@@ -190,6 +257,7 @@ func (f *follower) put(ctx context.Context) error {
 		return errors.Join(err, f.target.Delete(ctx, name))
 	}
 	f.out, f.since, f.written = newPacker(), f.through, time.Now()
+	f.noteRules(h)
 	f.note(ctx)
 	return nil
 }
@@ -213,15 +281,18 @@ func (f *follower) writeBases(ctx context.Context) error {
 				return nil
 			}
 			select {
-			case <-time.After(time.Until(based.Time().Add(f.BaseEvery))):
+			case <-time.After(min(based.Time().Add(f.BaseEvery).Sub(f.now()), f.BaseEvery)): // the cluster's time may be ahead
 			case <-ctx.Done():
 				return ctx.Err()
 			}
 		}
 		f.Log("backing up all keys")
-		b, err := Write(ctx, f.client, f.target, &Progress{})
+		b, err := writeBase(ctx, f.client, f.cluster, f.target, &Progress{})
 		if err != nil {
 			return err
+		}
+		if b.Format == formatRules {
+			f.hadRules.Store(true)
 		}
 		f.based.Store(uint64(b.Version))
 		f.Log(fmt.Sprintf("backed up %d keys as of %s", b.Keys, moment(b.Version)))

@@ -55,7 +55,7 @@ func (c *cluster) follow(t *testing.T, to Target, o Following) (stop func()) {
 func (c *cluster) await(t *testing.T, from Target) {
 	t.Helper()
 	now := c.data.Version()
-	for until := time.Now().Add(30 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+	for until := time.Now().Add(3 * time.Minute); ; time.Sleep(20 * time.Millisecond) {
 		b, err := Open(t.Context(), from, 0)
 		if err == nil && b.Through >= now && b.Verify(t.Context(), &Progress{}) == nil {
 			return

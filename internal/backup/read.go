@@ -17,6 +17,7 @@ const readAhead = 4
 var (
 	errMissing = errors.New("missing")
 	errDamaged = errors.New("damaged: its SHA-256 is wrong")
+	errFormat  = errors.New("use the release that wrote it")
 )
 
 // part is a file, and what of it belongs to a backup: the lines above one version up to another.
@@ -75,21 +76,25 @@ func (b *Backup) read(ctx context.Context, use func(part, []byte, error) error) 
 }
 
 func (b *Backup) fetch(ctx context.Context, f part) ([]byte, error) {
-	data, err := b.target.Get(ctx, f.path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("%s in %s is %w", f.path, b.target, errMissing)
-	case err != nil:
-		return nil, err
-	case f.sum == "" || !strings.HasPrefix(sumOf(data), f.sum):
+	data, err := get(ctx, b.target, f.path)
+	if err == nil && (f.sum == "" || !strings.HasPrefix(sumOf(data), f.sum)) {
 		return nil, fmt.Errorf("%s in %s is %w", f.path, b.target, errDamaged)
 	}
-	return data, nil
+	return data, err
 }
 
-// unpack calls each with the lines that belong to the backup.
-func (f *part) unpack(data []byte, each func(*line) error) error {
-	lines, err := unpack(data, func(l *line) error {
+// get reads a file that must exist.
+func get(ctx context.Context, t Target, path string) ([]byte, error) {
+	data, err := t.Get(ctx, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s in %s is %w", path, t, errMissing)
+	}
+	return data, err
+}
+
+// unpack calls each with the lines that belong to the backup, and returns the file's header.
+func (f *part) unpack(data []byte, each func(*line) error) (header, error) {
+	h, lines, err := unpack(data, func(l *line) error {
 		if l.Version <= f.after || l.Version > f.through {
 			return nil
 		}
@@ -99,7 +104,7 @@ func (f *part) unpack(data []byte, each func(*line) error) error {
 		err = fmt.Errorf("damaged: it has %d keys instead of %d", lines, f.keys)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", f.path, err)
+		return h, fmt.Errorf("%s: %w", f.path, err)
 	}
-	return nil
+	return h, nil
 }

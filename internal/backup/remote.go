@@ -3,162 +3,113 @@ package backup
 import (
 	"bytes"
 	"context"
-	"encoding/xml"
+	"errors"
 	"fmt"
 	"io"
-	"io/fs"
+	"net"
 	"net/http"
-	"net/url"
-	"path"
-	"regexp"
-	"slices"
 	"sync/atomic"
 	"time"
 )
 
 const (
-	// requestTime bounds one try to read or write a file.
-	requestTime = 2 * time.Minute
-	// answerBytesMax is more than any file or list of files has.
-	answerBytesMax = 256 << 20
+	// stallTime is how long a connection to a target may transfer nothing.
+	stallTime = 30 * time.Second
+	// requestTime bounds one request to a target, however steadily it transfers.
+	requestTime = 15 * time.Minute
+	// attemptsMin is how often a request is tried at least, if its failure may pass.
+	attemptsMin = 3
+	// responseBytesMax is more than any file or list of files has.
+	responseBytesMax = 256 << 20
 )
 
-// remote is a Target that is reached over HTTP: a WebDAV server, any other that has PUT, DELETE and
-// pages with the names in a directory, or a bucket.
+// remote is what web servers and buckets share: the limits of requests, and their retries.
 type remote struct {
-	url    *url.URL
-	client http.Client
-	bucket *bucket     // nil = none
-	works  atomic.Bool // after the first answer, requests that fail are repeated
+	stall, pause, patience time.Duration // tests shorten them
+
+	works atomic.Bool // a request has succeeded
 }
 
-func newRemote(u *url.URL) *remote {
-	// A PUT would be redirected as a GET.
-	last := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &remote{url: u, client: http.Client{CheckRedirect: last, Timeout: requestTime}}
+func newRemote() *remote { return &remote{stall: stallTime, pause: pause, patience: patience} }
+
+// transient marks an error that may pass.
+type transient struct{ error }
+
+func (t transient) Unwrap() error { return t.error }
+
+// transientStatus reports whether a request that got this status may succeed later.
+func transientStatus(status int) bool {
+	switch status {
+	case http.StatusRequestTimeout, http.StatusTooManyRequests:
+		return true
+	case http.StatusNotImplemented, http.StatusHTTPVersionNotSupported, http.StatusInsufficientStorage:
+		return false
+	}
+	return status >= 500
 }
 
-func (r *remote) String() string { return r.url.Redacted() }
-
-// answer is a response that was read.
-type answer struct {
-	status int
-	body   []byte
-}
-
-// do sends a request, and again while it fails for a reason that may pass. Any other status than
-// those that are accepted is an error.
-func (r *remote) do(ctx context.Context, method string, u *url.URL, body []byte, accepted ...int) (a answer, err error) {
-	for began := time.Now(); ; {
-		a, err = r.once(ctx, method, u, body)
-		if err == nil && slices.Contains(accepted, a.status) {
-			r.works.Store(true)
-			return a, nil
-		}
-		passes := err != nil || a.status >= 500 || a.status == http.StatusTooManyRequests
+// retry calls do again while its error is transient. It gives up early on a target that has never
+// worked, because the address is probably wrong.
+func (r *remote) retry(ctx context.Context, do func() error) error {
+	for attempt, began := 1, time.Now(); ; attempt++ {
+		err := do()
 		if err == nil {
-			err = fmt.Errorf("%s %s: %d %s%s", method, u.Redacted(), a.status, http.StatusText(a.status), a.reason())
+			r.works.Store(true)
 		}
-		if !passes || !r.works.Load() || time.Since(began) > patience {
-			return a, err
+		if !errors.As(err, new(transient)) || attempt >= attemptsMin && (!r.works.Load() || time.Since(began) > r.patience) {
+			return err
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(r.pause):
 		case <-ctx.Done():
-			return a, err
+			return err
 		}
 	}
 }
 
-func (r *remote) once(ctx context.Context, method string, u *url.URL, body []byte) (a answer, err error) {
-	req, err := http.NewRequestWithContext(ctx, method, u.String(), bytes.NewReader(body))
+// dial opens a connection that fails when it stalls.
+func (r *remote) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := (&net.Dialer{Timeout: stallTime}).DialContext(ctx, network, address)
 	if err != nil {
-		return a, err
+		return nil, err
 	}
-	if method == "PROPFIND" {
-		req.Header.Set("Depth", "1")
-	}
-	if r.bucket != nil {
-		if err := r.bucket.sign(req, body); err != nil {
-			return a, err
-		}
-	}
-	resp, err := r.client.Do(req)
-	if err != nil {
-		return a, err
-	}
-	defer resp.Body.Close()
-	a.status = resp.StatusCode
-	a.body, err = io.ReadAll(io.LimitReader(resp.Body, answerBytesMax))
-	return a, err
+	return &watchedConn{conn, r.stall}, nil
 }
 
-// reason returns what a bucket says about an error.
-func (a *answer) reason() string {
-	var doc struct{ Code, Message string }
-	if xml.Unmarshal(a.body, &doc) != nil || doc.Code == "" {
-		return ""
-	}
-	return fmt.Sprintf(" (%s: %s)", doc.Code, doc.Message)
+// watchedConn moves the deadline of both directions with each read and write, so the wait for a
+// response does not end during a long upload.
+type watchedConn struct {
+	net.Conn
+	stall time.Duration
 }
 
-func (r *remote) Get(ctx context.Context, name string) ([]byte, error) {
-	a, err := r.do(ctx, http.MethodGet, r.url.JoinPath(name), nil, http.StatusOK, http.StatusNotFound)
-	if err == nil && a.status == http.StatusNotFound {
-		err = &fs.PathError{Op: "get", Path: name, Err: fs.ErrNotExist}
-	}
-	return a.body, err
+func (c *watchedConn) Read(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(c.stall)) // on a closed connection, the read fails too
+	return c.Conn.Read(p)
 }
 
-func (r *remote) Put(ctx context.Context, name string, data []byte) error {
-	written := []int{http.StatusOK, http.StatusCreated, http.StatusNoContent}
-	u := r.url.JoinPath(name)
-	a, err := r.do(ctx, http.MethodPut, u, data, written...)
-	if r.bucket == nil && (a.status == http.StatusConflict || a.status == http.StatusNotFound) {
-		for _, dir := range []*url.URL{r.url.JoinPath("/"), u.JoinPath("../")} { // WebDAV does not create them
-			if _, err := r.once(ctx, "MKCOL", dir, nil); err != nil {
-				return err
-			}
-		}
-		_, err = r.do(ctx, http.MethodPut, u, data, written...)
-	}
-	return err
+func (c *watchedConn) Write(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(c.stall))
+	return c.Conn.Write(p)
 }
 
-func (r *remote) Delete(ctx context.Context, name string) error {
-	_, err := r.do(ctx, http.MethodDelete, r.url.JoinPath(name), nil,
-		http.StatusOK, http.StatusAccepted, http.StatusNoContent, http.StatusNotFound)
-	return err
+// readBody reads a whole response.
+func readBody(body io.Reader) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(body, responseBytesMax+1))
+	switch {
+	case err != nil:
+		return nil, transient{err}
+	case len(data) > responseBytesMax:
+		return nil, fmt.Errorf("the response is larger than %d MiB", responseBytesMax>>20)
+	}
+	return data, nil
 }
 
-func (r *remote) List(ctx context.Context, dir string) (names []string, err error) {
-	if r.bucket != nil {
-		names, err = r.listBucket(ctx, dir)
-	} else {
-		names, err = r.listDir(ctx, r.url.JoinPath(dir, "/"))
+// checkFile returns an error if a server has sent a web page in place of a file. No file of a backup
+// begins with a tag. The file may well be intact, so it must not be treated as damaged.
+func checkFile(data []byte) error {
+	if bytes.HasPrefix(bytes.TrimLeft(data, "\ufeff \t\r\n"), []byte("<")) {
+		return errors.New("the server sent a web page instead of the file")
 	}
-	slices.Sort(names)
-	return slices.Compact(names), err
-}
-
-// links finds names in the answer to PROPFIND and in the pages that web servers make of a directory.
-var links = regexp.MustCompile(`(?i)href(?:="|>)([^"<]+)`)
-
-func (r *remote) listDir(ctx context.Context, dir *url.URL) (names []string, err error) {
-	a, err := r.do(ctx, "PROPFIND", dir, nil, http.StatusMultiStatus, http.StatusNotFound)
-	if err != nil && a.status >= 400 { // no WebDAV
-		a, err = r.do(ctx, http.MethodGet, dir, nil, http.StatusOK, http.StatusNotFound)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("the server must list directories, by WebDAV or as a page: %w", err)
-	}
-	if a.status == http.StatusNotFound {
-		return nil, nil
-	}
-	for _, link := range links.FindAllSubmatch(a.body, -1) {
-		if u, err := url.Parse(string(link[1])); err == nil {
-			names = append(names, path.Base(u.Path))
-		}
-	}
-	return names, nil
+	return nil
 }

@@ -2,7 +2,9 @@ package backup
 
 import (
 	"crypto/hmac"
+	"crypto/md5"
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/hex"
 	"encoding/xml"
 	"fmt"
@@ -11,12 +13,15 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/quorate-db/quorate/client"
 )
@@ -30,13 +35,77 @@ type files struct {
 	content map[string][]byte
 	dirs    map[string]bool
 	asked   int
+	flaky   bool // every 50th request fails
+	// intercept may answer in the server's place. It runs without the lock.
+	intercept atomic.Pointer[func(http.ResponseWriter, *http.Request) bool]
+}
+
+// kinds returns a server of each kind.
+func kinds() map[string]*files {
+	return map[string]*files{"WebDAV": {dav: true}, "pages": {}, "bucket": {secret: "secret"}}
+}
+
+// isolateAWS keeps the SDK from using this machine's configuration or its metadata service.
+func isolateAWS(t *testing.T) {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	t.Setenv("AWS_CONFIG_FILE", os.DevNull)
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", os.DevNull)
+}
+
+// serve starts the server, and returns its address.
+func (f *files) serve(t *testing.T) string {
+	isolateAWS(t)
+	f.t, f.content, f.dirs = t, map[string][]byte{}, map[string]bool{}
+	server := httptest.NewServer(f)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+// start starts the server, and returns a target on it that retries without long pauses.
+func (f *files) start(t *testing.T) (Target, *remote) {
+	t.Helper()
+	address := f.serve(t)
+	env := map[string]string{"QUORATE_BACKUP_PASSWORD": "secret"}
+	at := strings.Replace(address, "http://", "http://ada@", 1) + "/a b+c"
+	if f.secret != "" {
+		at = "s3://bucket/a b+c=/d"
+		env = map[string]string{"AWS_ACCESS_KEY_ID": "KEY", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_REGION": "eu-west-9", "AWS_ENDPOINT_URL": address}
+	}
+	target, err := OpenTarget(at, func(name string) string { return env[name] })
+	if err != nil {
+		t.Fatal(err)
+	}
+	var r *remote
+	switch target := target.(type) {
+	case *web:
+		r = target.remote
+	case *bucket:
+		r = target.remote
+	}
+	r.pause = time.Millisecond
+	return target, r
+}
+
+func (f *files) set(intercept func(http.ResponseWriter, *http.Request) bool) {
+	f.intercept.Store(&intercept)
 }
 
 func (f *files) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if intercept := f.intercept.Load(); intercept == nil || !(*intercept)(w, r) {
+		f.answer(w, r)
+	}
+}
+
+func (f *files) answer(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	body, _ := io.ReadAll(r.Body)
-	if f.asked++; f.asked%50 == 0 {
+	body, err := io.ReadAll(r.Body)
+	if f.asked++; err != nil || f.flaky && f.asked%50 == 0 {
 		http.Error(w, "busy", http.StatusServiceUnavailable)
 		return
 	}
@@ -60,13 +129,13 @@ func (f *files) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNoContent)
 	case r.Method == "PROPFIND" && f.dav && f.dirs[path.Clean(name)]:
 		w.WriteHeader(http.StatusMultiStatus)
-		f.list(w, name, "<D:response><D:href>%s</D:href></D:response>\n")
+		f.list(w, name, `<?xml version="1.0"?><D:multistatus xmlns:D="DAV:">`, "<D:response><D:href>%s</D:href></D:response>\n", "</D:multistatus>")
 	case r.Method == http.MethodGet && r.URL.Query().Get("list-type") == "2":
 		f.listBucket(w, r)
 	case r.Method == http.MethodGet && ok:
 		_, _ = w.Write(content)
 	case r.Method == http.MethodGet && strings.HasSuffix(name, "/") && !f.dav && f.secret == "":
-		f.list(w, name, `<a href="%s">a name that is cut..&gt;</a>`+"\n")
+		f.list(w, name, "<html><body><pre>", `<a href="%s">a name that is cut..&gt;</a>`+"\n", "</pre></body></html>")
 	case r.Method == http.MethodGet || r.Method == "PROPFIND" && f.dav:
 		w.WriteHeader(http.StatusNotFound)
 	default:
@@ -74,8 +143,9 @@ func (f *files) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (f *files) list(w io.Writer, dir, format string) {
-	fmt.Fprintf(w, format, dir)
+func (f *files) list(w io.Writer, dir, head, format, tail string) {
+	fmt.Fprintf(w, head+format, (&url.URL{Path: dir}).EscapedPath())
+	defer fmt.Fprint(w, tail)
 	for name := range f.content {
 		if strings.HasPrefix(name, dir) {
 			fmt.Fprintf(w, format, (&url.URL{Path: name}).EscapedPath())
@@ -89,6 +159,7 @@ func (f *files) listBucket(w io.Writer, r *http.Request) {
 	type key struct{ Key string }
 	page := struct {
 		XMLName               xml.Name `xml:"ListBucketResult"`
+		IsTruncated           bool
 		Contents              []key
 		NextContinuationToken string
 	}{}
@@ -98,7 +169,7 @@ func (f *files) listBucket(w io.Writer, r *http.Request) {
 			continue
 		}
 		if len(page.Contents) == 3 {
-			page.NextContinuationToken = page.Contents[2].Key
+			page.IsTruncated, page.NextContinuationToken = true, page.Contents[2].Key
 			break
 		}
 		page.Contents = append(page.Contents, key{name})
@@ -114,6 +185,11 @@ func (f *files) checkSignature(r *http.Request, body []byte) {
 	if auth == nil || r.Header.Get("X-Amz-Content-Sha256") != sumOf(body) {
 		f.t.Errorf("%s %s with headers %v", r.Method, r.URL, r.Header)
 		return
+	}
+	// Object Lock requires a checksum, and many stores refuse those in trailers.
+	if sum := md5.Sum(body); r.Method == http.MethodPut &&
+		(r.Header.Get("Content-MD5") != base64.StdEncoding.EncodeToString(sum[:]) || r.Header.Get("X-Amz-Trailer") != "") {
+		f.t.Errorf("PUT %s with headers %v", r.URL, r.Header)
 	}
 	escape := func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
 	var query []string
@@ -150,21 +226,10 @@ func (f *files) checkSignature(r *http.Request, body []byte) {
 
 // TestRemoteTargets follows a cluster into servers that fail now and then, and restores it.
 func TestRemoteTargets(t *testing.T) {
-	for name, f := range map[string]*files{"WebDAV": {dav: true}, "pages": {}, "bucket": {secret: "secret"}} {
+	for name, f := range kinds() {
 		t.Run(name, func(t *testing.T) {
-			f.t, f.content, f.dirs = t, map[string][]byte{}, map[string]bool{}
-			server := httptest.NewServer(f)
-			defer server.Close()
-			env := map[string]string{"QUORATE_BACKUP_PASSWORD": "secret"}
-			at := strings.Replace(server.URL, "http://", "http://ada@", 1) + "/a b+c"
-			if f.secret != "" {
-				at = "s3://bucket/a b+c=/d"
-				env = map[string]string{"AWS_ACCESS_KEY_ID": "KEY", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_REGION": "eu-west-9", "AWS_ENDPOINT_URL": server.URL}
-			}
-			target, err := OpenTarget(at, func(name string) string { return env[name] })
-			if err != nil {
-				t.Fatal(err)
-			}
+			f.flaky = true
+			target, _ := f.start(t)
 			if strings.Contains(target.String(), "secret") {
 				t.Errorf("%s names the password", target)
 			}

@@ -5,21 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/bulk"
 	"github.com/quorate-db/quorate/kv"
-)
-
-const (
-	// writersMax is how many batches are written at once.
-	writersMax = 8
-	// batchBytes bounds the keys and values of a batch, unless it has only one. JSON may need six times as
-	// much.
-	batchBytes = 1 << 20
 )
 
 // Existing says what happens to keys that the cluster has already.
@@ -41,14 +31,21 @@ var ErrKeysExist = errors.New("the cluster has keys already")
 type Order struct {
 	Prefix   string // "" = all keys
 	Existing Existing
+	// Refused, if not nil, is called for each placement rule that could not be restored.
+	Refused func(client.Rule, error)
 }
 
-// Restored counts keys.
+// Restored counts keys, placement rules and keyspaces.
 type Restored struct {
 	Written int64 `json:"written"`
 	Kept    int64 `json:"kept"`    // existed already
 	Expired int64 `json:"expired"` // since the backup
 	Cluster int64 `json:"cluster"` // that the cluster has in the range, afterwards
+
+	Rules         int `json:"rules,omitempty"`
+	RulesRefused  int `json:"rules_refused,omitempty"`
+	Keyspaces     int `json:"keyspaces,omitempty"`
+	KeyspacesKept int `json:"keyspaces_kept,omitempty"` // were open already
 }
 
 // outcome is what the changes after a base have left of a key.
@@ -59,23 +56,25 @@ type outcome struct {
 
 // restorer is a Restore under way.
 type restorer struct {
-	client   *client.Client
 	order    Order
 	progress *Progress
-	batches  chan []client.Op
 	latest   map[string]outcome // of the keys that have changed since the base
+	rules    []client.Rule      // the latest that the backup has
 
-	written, kept atomic.Int64
-	expired       int64 // of produce
-	mortal        int64 // restored with a time to live; of produce
+	keyspaces []loading
+
+	rulesSet, rulesRefused, keyspacesKept int
+
+	expired int64 // of produce
+	mortal  int64 // restored with a time to live or a lease; of produce
 }
 
-// Restore writes the keys of a backup to a cluster, each once, after it has checked all files. At
+// Restore checks all files, then writes the rules and keys of a backup to a cluster, each once. At
 // the end it counts the keys of the cluster, and returns an error if any is missing.
 func (b *Backup) Restore(ctx context.Context, c *client.Client, o Order, p *Progress) (Restored, error) {
-	r := &restorer{client: c, order: o, progress: p, batches: make(chan []client.Op), latest: map[string]outcome{}}
+	r := &restorer{order: o, progress: p, latest: map[string]outcome{}, rules: b.Rules}
 	p.Total.Store(b.Keys)
-	if err := r.prepare(ctx, b); err != nil {
+	if err := errors.Join(r.prepare(ctx, b), b.checkGap()); err != nil {
 		return Restored{}, err
 	}
 	if o.Existing == Refuse {
@@ -87,13 +86,20 @@ func (b *Backup) Restore(ctx context.Context, c *client.Client, o Order, p *Prog
 			return Restored{}, ErrKeysExist
 		}
 	}
-	group, groupCtx := errgroup.WithContext(ctx)
-	group.Go(func() error { return r.produce(groupCtx, b) })
-	for range writersMax {
-		group.Go(func() error { return r.consume(groupCtx) })
+	if err := r.planKeyspaces(ctx, c, b.Keyspaces); err != nil {
+		return Restored{}, err
 	}
-	err := group.Wait()
-	out := Restored{Written: r.written.Load(), Kept: r.kept.Load(), Expired: r.expired}
+	if err := r.restoreRules(ctx, c); err != nil {
+		return Restored{}, err
+	}
+	if err := r.createKeyspaces(ctx, c); err != nil {
+		return Restored{}, err
+	}
+	n, err := bulk.Write(ctx, c, p, func(ctx context.Context, put func(client.Op) error) error { return r.produce(ctx, b, put) })
+	out := Restored{Written: n.Written, Kept: n.Kept, Expired: r.expired, Rules: r.rulesSet, RulesRefused: r.rulesRefused, KeyspacesKept: r.keyspacesKept}
+	if err == nil {
+		err = r.openKeyspaces(ctx, c, &out)
+	}
 	if err != nil {
 		return out, err
 	}
@@ -111,7 +117,10 @@ func (r *restorer) prepare(ctx context.Context, b *Backup) error {
 	var all error
 	err := b.read(ctx, func(f part, data []byte, err error) error {
 		if err == nil && f.after != 0 {
-			err = f.unpack(data, r.note)
+			var h header
+			if h, err = f.unpack(data, r.note); h.Format == formatRules {
+				r.rules = h.Rules
+			}
 		}
 		all = errors.Join(all, err)
 		return nil
@@ -136,47 +145,26 @@ func (r *restorer) note(l *line) error {
 	return nil
 }
 
-// produce cuts the backup into batches.
-func (r *restorer) produce(ctx context.Context, b *Backup) error {
-	defer close(r.batches)
-	var batch []client.Op
-	bytes := 0
-	send := func() error {
-		if len(batch) == 0 {
-			return nil
-		}
-		select {
-		case r.batches <- batch:
-			batch, bytes = nil, 0
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	err := b.read(ctx, func(f part, data []byte, err error) error {
+// produce passes the keys of the backup to put.
+func (r *restorer) produce(ctx context.Context, b *Backup, put func(client.Op) error) error {
+	return b.read(ctx, func(f part, data []byte, err error) error {
 		if err != nil {
 			return err
 		}
-		return f.unpack(data, func(l *line) error {
+		_, err = f.unpack(data, func(l *line) error {
 			op, ok := r.op(l)
 			if !ok {
 				r.progress.Done.Add(1)
 				return nil
 			}
-			if size := len(op.Key) + len(op.Value); len(batch) == kv.OpsMax || bytes+size > batchBytes {
-				if err := send(); err != nil {
-					return err
-				}
+			if k := r.keyspaceOf(op.Key); k != nil {
+				r.progress.Done.Add(1)
+				return k.load(ctx, l, op)
 			}
-			batch = append(batch, op)
-			bytes += len(op.Key) + len(op.Value)
-			return nil
+			return put(op)
 		})
-	})
-	if err != nil {
 		return err
-	}
-	return send()
+	})
 }
 
 // op returns the write that restores a key, and whether there is anything to restore.
@@ -199,55 +187,10 @@ func (r *restorer) op(l *line) (client.Op, bool) {
 			return op, false
 		}
 		r.mortal++
+	} else if l.Lease != 0 {
+		r.mortal++
 	}
 	return op, true
-}
-
-func (r *restorer) consume(ctx context.Context) error {
-	for batch := range r.batches {
-		if err := r.write(ctx, batch); err != nil {
-			return err
-		}
-		r.progress.Done.Add(int64(len(batch)))
-	}
-	return nil
-}
-
-// write applies a batch. Operations that failed for a reason that may pass are sent again: the
-// same put may be applied twice.
-func (r *restorer) write(ctx context.Context, batch []client.Op) error {
-	return patiently(ctx, func() error {
-		if len(batch) == 1 { // perhaps a large value, which would not fit into a JSON body
-			op := batch[0]
-			_, err := r.client.Put(ctx, op.Key, op.Value, client.PutOptions{TTL: op.TTL, IfAbsent: op.IfAbsent, ContentType: op.ContentType})
-			return r.account(err)
-		}
-		results, err := r.client.Batch(ctx, batch)
-		if err != nil {
-			return err
-		}
-		var failed []client.Op
-		for i := range results {
-			if opErr := r.account(results[i].Err); opErr != nil {
-				failed, err = append(failed, batch[i]), opErr
-			}
-		}
-		batch = failed
-		return err
-	})
-}
-
-// account counts the result of one put. That a key exists is no error.
-func (r *restorer) account(err error) error {
-	switch {
-	case err == nil:
-		r.written.Add(1)
-	case client.IsConditionFailed(err):
-		r.kept.Add(1)
-	default:
-		return err
-	}
-	return nil
 }
 
 // count returns the number of keys with a prefix.

@@ -23,6 +23,7 @@ type Target interface {
 	// Delete removes a file if it exists.
 	Delete(ctx context.Context, name string) error
 	// List returns the names in a directory in order, without the directory. There may be none.
+	// A list that may be incomplete is an error.
 	List(ctx context.Context, dir string) ([]string, error)
 	// String names the target in messages.
 	String() string
@@ -37,7 +38,7 @@ func OpenTarget(name string, env func(string) string) (Target, error) {
 	}
 	u, err := url.Parse(name)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("the target is not a valid URL: %w", errors.Unwrap(err)) // without the URL, which may hold a password
 	}
 	switch scheme {
 	case "s3":
@@ -46,7 +47,7 @@ func OpenTarget(name string, env func(string) string) (Target, error) {
 		if _, has := u.User.Password(); u.User != nil && !has {
 			u.User = url.UserPassword(u.User.Username(), env("QUORATE_BACKUP_PASSWORD"))
 		}
-		return newRemote(u), nil
+		return newWeb(u), nil
 	default:
 		return nil, fmt.Errorf("%s: want a directory, https://host/path or s3://bucket/prefix", name)
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/bulk"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -36,20 +37,45 @@ func Write(ctx context.Context, c *client.Client, t Target, p *Progress) (*Backu
 	if err != nil {
 		return nil, err
 	}
+	for tries := 1; ; tries++ {
+		b, err := writeBase(ctx, c, cluster.ID, t, p)
+		if !errors.Is(err, errKeyspacesChanged) || tries == 3 {
+			return b, err
+		}
+		p.Total.Store(0)
+	}
+}
+
+// writeBase writes a base of the cluster with an id, and fails if the client reaches another one.
+func writeBase(ctx context.Context, c *client.Client, cluster string, t Target, p *Progress) (*Backup, error) {
 	ranges, err := rangesOf(ctx, c, p)
 	if err != nil {
 		return nil, err
 	}
+	keyspaces, err := readKeyspaces(ctx, c)
+	if err != nil {
+		return nil, err
+	}
 	first, err := fetch(ctx, c, client.Range{Snapshot: true, Limit: 1, KeysOnly: true}, "")
+	if err == nil {
+		err = checkKeyspaces(ctx, c, keyspaces) // so they are those at the backup's version
+	}
+	if err != nil {
+		return nil, err
+	}
+	rules, err := readRules(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	w := &writer{client: c, target: t, id: fmt.Sprintf("%020d-%s", first.At, random()), progress: p}
-	w.index = Index{Format: indexFormat, Cluster: cluster.ID, Version: first.At}
+	w.index = Index{Format: formatKeys, Cluster: cluster, Version: first.At, Rules: rules, Keyspaces: keyspaces}
+	if rules != nil || keyspaces != nil {
+		w.index.Format = formatRules
+	}
 	if err := w.write(ctx, ranges); err != nil {
 		return nil, errors.Join(err, w.remove(ctx))
 	}
-	return &Backup{Index: w.index, Through: first.At, target: t}, nil
+	return &Backup{Index: w.index, Through: first.At, target: t, name: w.id + indexExt}, nil
 }
 
 // remove removes an unfinished backup, also after ctx has ended.
@@ -178,6 +204,9 @@ func (w *writer) put(ctx context.Context, p *packer) error {
 
 // finish writes the index, which makes the backup complete.
 func (w *writer) finish(ctx context.Context) error {
+	if err := checkCluster(ctx, w.client, w.index.Cluster); err != nil {
+		return err
+	}
 	data, err := w.index.encode()
 	if err != nil {
 		return err
@@ -187,8 +216,33 @@ func (w *writer) finish(ctx context.Context) error {
 	if err := w.target.Put(ctx, baseDir+"/"+name, data); err != nil {
 		return err
 	}
-	if bases, err := listBases(ctx, w.target); err != nil || !slices.Contains(bases, name) {
-		return errors.Join(err, fmt.Errorf("%s does not list the backup that was written to it", w.target))
+	listed, err := w.target.List(ctx, baseDir)
+	if err != nil {
+		return err
+	}
+	for _, name := range w.names {
+		if _, found := slices.BinarySearch(listed, name); !found {
+			return fmt.Errorf("%s does not list the file %s/%s that was written to it", w.target, baseDir, name)
+		}
 	}
 	return nil
+}
+
+// errReplaced is returned when the nodes of another cluster answer during a backup.
+var errReplaced = errors.New("the cluster was replaced")
+
+func replaced(old, now string) error {
+	return fmt.Errorf("%w: the backup began with cluster %s, and cluster %s answers now; start again to back up that one", errReplaced, old, now)
+}
+
+// checkCluster returns an error unless the client still reaches the cluster with an id. Writers
+// call it after they have read from the cluster, and before they store anything under that id.
+func checkCluster(ctx context.Context, c *client.Client, id string) error {
+	return bulk.Patiently(ctx, func() error {
+		now, err := c.Cluster(ctx)
+		if err == nil && now.ID != id {
+			return replaced(id, now.ID)
+		}
+		return err
+	})
 }

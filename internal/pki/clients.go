@@ -9,8 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/textfile"
 )
 
 // Clients holds the authorities whose client certificates are accepted. They are read from a
@@ -29,7 +30,7 @@ func OpenClients(path string, log *slog.Logger) (*Clients, error) {
 }
 
 func readPool(path string) (*x509.CertPool, contents, error) {
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, contents{}, err
 	}

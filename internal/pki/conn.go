@@ -209,8 +209,8 @@ func refusal(cert *x509.Certificate, err error) *HandshakeError {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		// Without the time of day, or else it would be news each time.
 		e.err = nil
-		e.text = "the certificate counts from " + cert.NotBefore.UTC().Format(time.RFC3339) + " to " + cert.NotAfter.UTC().Format(time.RFC3339) +
-			", which is not now by this node's clock: are the clocks right?"
+		e.text = "the certificate is valid from " + cert.NotBefore.UTC().Format(time.RFC3339) + " to " + cert.NotAfter.UTC().Format(time.RFC3339) +
+			", and this node's time is outside that period: check the clocks, or renew it"
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
 		e.reason = reasonRole
 		e.text = "the certificate is not for this end of a connection between nodes"

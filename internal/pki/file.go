@@ -7,7 +7,11 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
+
+	"github.com/quorate-db/quorate/internal/textfile"
 )
 
 // secretFileBytesMax bounds how much of a file of secrets is read.
@@ -45,13 +49,13 @@ func ParseSecrets(text string) ([]Secret, error) {
 }
 
 // ReadSecrets reads a file of secrets. It refuses one that others than its owner
-// may read or write.
+// may read or write, except as systemd and Kubernetes pass secrets.
 func ReadSecrets(path string) ([]Secret, error) {
 	data, err := readPrivate(path)
 	if err != nil {
 		return nil, err
 	}
-	secrets, err := ParseSecrets(string(data))
+	secrets, err := ParseSecrets(string(textfile.Decode(data)))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -72,8 +76,8 @@ func readPrivate(path string) ([]byte, error) {
 	switch mode := info.Mode(); {
 	case !mode.IsRegular():
 		return nil, fmt.Errorf("%s: not a regular file", path)
-	case mode.Perm()&0o077 != 0 && !credential(path):
-		return nil, fmt.Errorf("%s: others than its owner may use it (mode %04o): chmod 600 %s", path, mode.Perm(), path)
+	case mode.Perm()&0o077 != 0 && !credential(path) && !mountedForGroup(info):
+		return nil, fmt.Errorf("%s: others than its owner may use it (mode %04o): chmod 600 %s; in Kubernetes, set defaultMode: 0440 and fsGroup", path, mode.Perm(), path)
 	}
 	data, err := io.ReadAll(io.LimitReader(f, secretFileBytesMax+1))
 	if err == nil && len(data) > secretFileBytesMax {
@@ -87,6 +91,17 @@ func readPrivate(path string) ([]byte, error) {
 func credential(path string) bool {
 	dir := os.Getenv("CREDENTIALS_DIRECTORY")
 	return dir != "" && filepath.Dir(path) == filepath.Clean(dir)
+}
+
+// mountedForGroup reports whether a file is read-only, and shared only with a group of this process.
+// Kubernetes mounts a Secret like that for a pod with fsGroup: the file belongs to root.
+func mountedForGroup(info os.FileInfo) bool {
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	if !ok || info.Mode().Perm()&^0o440 != 0 {
+		return false
+	}
+	groups, _ := os.Getgroups() // without them, the primary group still counts
+	return slices.Contains(append(groups, os.Getegid()), int(stat.Gid))
 }
 
 // WriteSecret makes a file with one secret that only its owner may read. A file

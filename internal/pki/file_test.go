@@ -111,3 +111,27 @@ func TestFollowSecrets(t *testing.T) {
 	write(b.Reveal(), 0o600)
 	step([]Secret{b}, "changed")
 }
+
+// TestSecretOfAGroup has the modes that Kubernetes gives to a Secret in a pod with fsGroup.
+func TestSecretOfAGroup(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "s")
+	if err := errors.Join(WriteSecret(path, NewSecret()), os.Chown(path, -1, os.Getegid())); err != nil {
+		t.Fatal(err)
+	}
+	for mode, accepted := range map[os.FileMode]bool{0o440: true, 0o444: false, 0o460: false, 0o644: false} {
+		if err := os.Chmod(path, mode); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := ReadSecrets(path); accepted != (err == nil) {
+			t.Errorf("mode %04o: %v", mode, err)
+		}
+	}
+	if os.Geteuid() == 0 {
+		if err := errors.Join(os.Chmod(path, 0o440), os.Chown(path, -1, 54321)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := ReadSecrets(path); err == nil {
+			t.Error("a group to which the process does not belong may read the secret")
+		}
+	}
+}

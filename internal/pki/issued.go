@@ -13,6 +13,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/textfile"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -127,7 +128,7 @@ func readAuthorities(path string) ([]*x509.Certificate, checksum, error) {
 	if len(text) > authorityFileBytesMax {
 		return nil, none, fmt.Errorf("%s: larger than %d bytes", path, authorityFileBytesMax)
 	}
-	certs, err := parseAuthorities(text)
+	certs, err := parseAuthorities(textfile.Decode(text))
 	if err != nil {
 		return nil, none, fmt.Errorf("%s: %w", path, err)
 	}

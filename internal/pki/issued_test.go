@@ -277,7 +277,7 @@ func TestFilesThatAreRefusedAtStart(t *testing.T) {
 		"larger than":            put(authorities, bytes.Repeat([]byte(" "), authorityFileBytesMax+1), 0o600),
 		"by an authority":        put(authorities, certPEM(other.cert.Raw), 0o600),
 		"has expired on":         is(ca.issue(t, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })),
-		"are the clocks right":   is(ca.issue(t, func(c *x509.Certificate) { c.NotBefore = c.NotAfter.Add(-time.Minute) })),
+		"check the clocks":       is(ca.issue(t, func(c *x509.Certificate) { c.NotBefore = c.NotAfter.Add(-time.Minute) })),
 		"for a client":           is(ca.issue(t, named("quorate://prod/client"))),
 		"is not of the form":     is(ca.issue(t, named("quorate://prod"))),
 		"0 names":                is(ca.issue(t, named("https://prod/node"))),

@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"os"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/textfile"
 )
 
 // Pair is a certificate and its key, provided by the operator in two files that may change.
@@ -61,11 +63,11 @@ func readKeyPair(certFile, keyFile string) (*tls.Certificate, checksum, error) {
 	if mode := info.Mode().Perm(); mode&0o007 != 0 {
 		return nil, checksum{}, fmt.Errorf("%s: everybody may use this key (mode %04o): chmod o= %s", keyFile, mode, keyFile)
 	}
-	cert, err := os.ReadFile(certFile)
+	cert, err := textfile.Read(certFile)
 	if err != nil {
 		return nil, checksum{}, err
 	}
-	key, err := os.ReadFile(keyFile)
+	key, err := textfile.Read(keyFile)
 	if err != nil {
 		return nil, checksum{}, err
 	}

@@ -3,7 +3,6 @@ package server
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -38,14 +37,12 @@ func openAddressBook(fsys engine.FS, dir string, log *slog.Logger) (*addressBook
 	}
 	var stored map[string]string
 	if err := json.Unmarshal(data, &stored); err != nil {
-		return nil, fmt.Errorf("%s: %w", b.path, err)
+		log.Warn("the peer addresses are damaged; they are learned again", "file", b.path, "err", err)
 	}
 	for text, address := range stored {
-		node, err := kv.ParseNodeID(text)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", b.path, err)
+		if node, err := kv.ParseNodeID(text); err == nil {
+			b.peers[node] = address
 		}
-		b.peers[node] = address
 	}
 	return b, nil
 }

@@ -20,6 +20,9 @@ type Config struct {
 
 	HTTP Address // clients
 	Peer Address // other nodes
+	Etcd Etcd    // clients of etcd
+	// PeerDelays, if set, names a file with a distant.Layout.
+	PeerDelays string
 	// Manual is shown in the web console.
 	Manual kv.Manual
 
@@ -140,7 +143,7 @@ func (c Config) Validate() error {
 		errs = append(errs, errors.New("no data directory: set --data-dir"))
 	}
 	errs = append(errs, c.Security.validate(), c.HTTP.validate("http"), c.Peer.validate("peer"), c.validateExposure())
-	errs = append(errs, c.Clients.validate())
+	errs = append(errs, c.Clients.validate(), c.Etcd.validate())
 	if c.Manual.ConsoleAddress != "" {
 		if _, err := hostPort(c.Manual.ConsoleAddress, true); err != nil {
 			errs = append(errs, fmt.Errorf("--console-address: %w", err))
@@ -186,6 +189,9 @@ func (c Config) validateExposure() error {
 	var errs []error
 	if beyondLoopback(c.HTTP.Listen) && !c.Auth.On {
 		errs = append(errs, fmt.Errorf(refused, "http", c.HTTP.Listen, "start every node with --auth, so that clients need tokens"))
+	}
+	if c.Etcd.beyondLoopback() && !c.Auth.On {
+		errs = append(errs, fmt.Errorf(refused, "etcd", c.Etcd.Listen, "start every node with --auth, so that clients need tokens"))
 	}
 	if beyondLoopback(c.Peer.Listen) && !c.Security.secured() {
 		errs = append(errs, fmt.Errorf(refused, "peer", c.Peer.Listen,

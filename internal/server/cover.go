@@ -19,7 +19,7 @@ type held struct {
 type span struct{ start, end []byte }
 
 func (s span) has(key []byte) bool {
-	return bytes.Compare(s.start, key) <= 0 && (len(s.end) == 0 || bytes.Compare(key, s.end) < 0)
+	return kv.Span{Start: s.start, End: s.end}.Contains(key)
 }
 
 // cover says how the shards that one node holds fit together. A node that missed splits,

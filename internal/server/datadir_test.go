@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-db/quorate/kv"
 )
 
 // If the entry of a node's data directory were lost, the node would return as another one. A
@@ -34,7 +36,7 @@ func TestDataDirSurvivesACrash(t *testing.T) {
 }
 
 func TestDataDirOfAnotherFormat(t *testing.T) {
-	for format, next := range map[int]string{dataFormat - 1: "start with an empty data directory", dataFormat + 1: "use a newer release"} {
+	for format, next := range map[int]string{dataFormatShared - 1: "start with an empty data directory", dataFormat + 1: "use a newer release"} {
 		dir := t.TempDir()
 		record := fmt.Sprintf(`{"format":%d,"node":"000000000000000a"}`, format)
 		if err := os.WriteFile(filepath.Join(dir, identityFile), []byte(record), 0o600); err != nil {
@@ -59,6 +61,30 @@ func TestDataDirIsPrivate(t *testing.T) {
 		keepPrivate(dir, slog.New(slog.DiscardHandler))
 		if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != want {
 			t.Errorf("mode %o became %v, %v", mode, info.Mode(), err)
+		}
+	}
+}
+
+// A node knows the level at once after a start, and an older release opens the directory only as
+// long as it knows the level.
+func TestLevelIsStored(t *testing.T) {
+	fs := vfs.NewMem()
+	for _, step := range []struct {
+		learned, want kv.Level
+		format        int
+	}{{kv.Level2, kv.Level2, 1}, {kv.Level1, kv.Level2, 1}, {kv.Level3, kv.Level3, 3}, {kv.Level2, kv.Level3, 3}} {
+		id, err := openIdentity(fs, "")
+		if err == nil {
+			err = id.raiseLevel(step.learned)
+		}
+		if err == nil {
+			id, err = openIdentity(fs, "")
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if id.Level() != step.want || id.record.Format != step.format {
+			t.Errorf("%+v: level %d, format %d", step, id.Level(), id.record.Format)
 		}
 	}
 }

@@ -5,12 +5,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
-// diskFresh is the maximum age of disk figures. The control plane reads them every second, and
-// the engines' figures are costly.
-const diskFresh = 5 * time.Second
+// diskFresh is the maximum age of disk figures. The engines' figures are costly.
+const diskFresh = time.Second
 
 // diskUsage measures the disk of the data directory.
 type diskUsage struct {
@@ -19,7 +19,8 @@ type diskUsage struct {
 	now     func() time.Time
 	dbs     func() int64 // bytes of the files that the engines account for
 	rest    []string     // directories with few files, which are listed
-	reserve diskReserve
+	reserve *diskReserve
+	keeper  *diskKeeper
 
 	last atomic.Pointer[diskFigures]
 
@@ -28,12 +29,22 @@ type diskUsage struct {
 }
 
 // diskOf returns the diskUsage of a node whose storage is open.
-func diskOf(n *Node) *diskUsage {
+func diskOf(n *Node, reserve *diskReserve) *diskUsage {
 	fs, dir := n.world.FS, n.config.DataDir
+	reserve.countAsFree(func() int64 { return n.db.Metrics().ObsoleteBytes })
 	return &diskUsage{
-		fs: fs, dir: dir, now: n.world.Now, reserve: diskReserve{fs: fs, dir: dir},
+		fs: fs, dir: dir, now: n.world.Now, reserve: reserve, keeper: newDiskKeeper(reserve, n.log),
 		dbs:  func() int64 { return n.db.Metrics().DiskBytes + n.raftLog.Stats().DiskBytes },
-		rest: []string{fs.PathJoin(dir, "bolt"), fs.PathJoin(dir, "snapshots")},
+		rest: []string{fs.PathJoin(dir, "bolt"), fs.PathJoin(dir, "snapshots"), fs.PathJoin(dir, "store", "staging")},
+	}
+}
+
+// diskUse returns what the disk of a node holds.
+func (n *Node) diskUse() kv.DiskUse {
+	data, state := n.disk.keeper.data.Load(), n.disk.reserve.current()
+	return kv.DiskUse{
+		LiveBytes: data.Live, HistoryBytes: data.History, ReclaimableBytes: data.Reclaimable + n.db.Metrics().ObsoleteBytes,
+		LogBytes: n.raftLog.Stats().DiskBytes, DiskSize: state.size, DiskFull: state.level >= levelRefusesClients,
 	}
 }
 

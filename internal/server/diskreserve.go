@@ -10,89 +10,183 @@ import (
 	"syscall"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/raftnode"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
-// A node whose disk fills up reacts in this order:
+// A node whose disk fills up reacts in this order (kv.DiskReserve gives the size of the reserve):
 //
-//  1. Below the reserve it refuses its clients' writes (storage_full, not applied). The
-//     control plane moves its leaders to nodes with free space. Reads, elections and
-//     changes of the cluster continue.
-//  2. Below half of the reserve it refuses entries and snapshots from other nodes' leaders.
-//     It catches up when there is space again.
-//  3. A flush, compaction or snapshot that runs out of space is retried until it succeeds.
-//     Nothing is lost: the Raft log holds what is not flushed.
-//  4. If even an entry or a vote cannot be written, the node stops, because it may only
-//     acknowledge what is on disk. Run starts it again when the reserve is free.
+//  1. Below twice the reserve it shortens its Raft logs and frees even small amounts of deleted data.
+//  2. Below the reserve it refuses writes that add data (storage_full, not applied). The control
+//     plane moves its leaders and replicas to nodes with free space. Reads, deletes, expiry, elections
+//     and changes of the cluster continue.
+//  3. Below half of the reserve it refuses such writes and snapshots from other nodes' leaders too,
+//     and deletes its ballast: a file that holds space for the case that another program fills the disk.
+//  4. Tables cannot take the last bytes, the floor. A flush, compaction or snapshot that meets it is
+//     retried until it succeeds. Nothing is lost: the Raft log holds what is not flushed.
+//  5. If even an entry or a vote cannot be written, the node stops, because it may only acknowledge
+//     what is on disk. Run starts it again when the floor is free.
 
-// reserveFresh is the maximum age of the figure of free space. Every write needs it.
-const reserveFresh = 100 * time.Millisecond
-
-// diskReserve tracks how much of the reserve is left on the disk of the data directory.
-type diskReserve struct {
-	fs  engine.FS
-	dir string
-
-	level atomic.Int32 // as last read
-
-	mu   sync.Mutex // held while reading, which may take long on a failing disk
-	read time.Time  // guarded by mu
-}
-
-// The levels of a diskReserve: which writes are refused.
 const (
-	refusesNothing = iota
-	refusesClients
-	refusesEntries // and clients
+	// reserveFresh is the maximum age of the figure of free space. Every write needs it.
+	reserveFresh = 100 * time.Millisecond
+	ballastFile  = "reserve"
 )
 
-// reserveOf returns how much of a file system is kept free.
-func reserveOf(size int64) int64 { return min(kv.DiskReserveBytes, size/20) }
+// diskLevel is how full a disk is.
+type diskLevel int
 
-// refresh reads the free space if the figure is old. Concurrent callers use the old figure.
-func (r *diskReserve) refresh() {
-	if !r.mu.TryLock() {
-		return
-	}
+const (
+	levelRoomy diskLevel = iota
+	levelLow
+	levelRefusesClients
+	levelRefusesEntries // and clients
+	levelExhausted      // not even deletes fit
+)
+
+// diskState is a reading of the disk. Its sizes are zero if the file system reports none.
+type diskState struct {
+	level      diskLevel
+	free, size int64
+}
+
+// ballastOf and floorOf return the sizes of the ballast and of the floor on a file system.
+func ballastOf(size int64) int64 { return min(kv.DiskReserve(size)/2, 32<<20) }
+func floorOf(size int64) int64   { return min(kv.DiskReserve(size)/8, 8<<20) }
+
+// diskReserve tracks how much of the reserve is left on the disk of the data directory. It implements
+// raftnode.Reserve.
+type diskReserve struct {
+	fs      engine.FS
+	dir     string
+	ballast bool // it keeps one
+
+	last atomic.Pointer[diskState]
+
+	mu        sync.Mutex   // held while reading, which may take long on a failing disk
+	read      time.Time    // guarded by mu
+	allocated bool         // guarded by mu; this process has made the ballast, and not deleted it
+	passing   func() int64 // guarded by mu; see countAsFree
+}
+
+// countAsFree sets the function that returns the bytes that are about to be free, because compactions
+// replace them. The reserve is there for these, so they do not cause a refusal of writes.
+func (r *diskReserve) countAsFree(passing func() int64) {
+	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now := time.Now(); r.read.IsZero() || now.Sub(r.read) >= reserveFresh {
-		r.read = now
-		r.level.Store(r.look())
-	}
+	r.passing = passing
 }
 
-func (r *diskReserve) look() int32 {
+// current returns the state of the disk. While one caller reads it, the others get the old state.
+func (r *diskReserve) current() diskState {
+	if r.mu.TryLock() {
+		if now := time.Now(); r.read.IsZero() || now.Sub(r.read) >= reserveFresh {
+			r.read = now
+			r.last.Store(r.lookLocked())
+		}
+		r.mu.Unlock()
+	}
+	if last := r.last.Load(); last != nil {
+		return *last
+	}
+	return diskState{}
+}
+
+func (r *diskReserve) lookLocked() *diskState {
+	last := r.last.Load()
+	if r.ballast && last == nil {
+		_ = r.fs.Remove(r.fs.PathJoin(r.dir, ballastFile)) // an earlier process's may be incomplete
+	}
 	u, err := r.fs.GetDiskUsage(r.dir)
-	free, reserve := int64(u.AvailBytes), reserveOf(int64(u.TotalBytes))
+	if err != nil { // file systems that report no usage are taken as empty
+		return &diskState{}
+	}
+	s := &diskState{free: int64(u.AvailBytes), size: int64(u.TotalBytes)}
+	reserve, room := kv.DiskReserve(s.size), s.free
+	if r.ballast && !r.allocated {
+		room -= ballastOf(s.size) // deleting the ballast makes no room for more data
+	}
+	if r.passing != nil && reserve/2 <= room && room < 2*reserve {
+		room += r.passing()
+	}
+	resume := reserve
+	if last != nil && last.level >= levelRefusesClients {
+		resume += reserve / 16 // or every flush would change the level
+	}
 	switch {
-	case err != nil || free >= reserve: // file systems that report no usage are taken as empty
-		return refusesNothing
-	case free >= reserve/2:
-		return refusesClients
+	case room >= 2*reserve:
+	case room >= resume:
+		s.level = levelLow
+	case room >= reserve/2:
+		s.level = levelRefusesClients
+	case s.free >= floorOf(s.size)/4 || r.allocated:
+		s.level = levelRefusesEntries
 	default:
-		return refusesEntries
+		s.level = levelExhausted
+	}
+	if path := r.fs.PathJoin(r.dir, ballastFile); r.allocated && s.level >= levelRefusesEntries {
+		r.allocated = r.fs.Remove(path) != nil && exists(r.fs, path)
+	} else if r.ballast && !r.allocated && s.level <= levelLow {
+		r.allocated = true
+		allocate(r.fs, path, ballastOf(s.size))
+	}
+	return s
+}
+
+func exists(fs engine.FS, path string) bool {
+	_, err := fs.Stat(path)
+	return err == nil
+}
+
+// allocate makes an empty file that holds space. A node works without it, so errors do not count: some
+// file systems cannot do this.
+func allocate(fs engine.FS, path string, bytes int64) {
+	if f, err := fs.Create(path, "reserve"); err == nil {
+		_ = f.Preallocate(0, bytes)
+		_ = f.Close()
 	}
 }
 
-// forClients returns an error if clients' writes are refused.
-func (r *diskReserve) forClients() error {
-	if r.refresh(); r.level.Load() < refusesClients {
+// forClients returns an error if clients' writes that add data are refused.
+func (r *diskReserve) forClients() error { return r.refusing(levelRefusesClients) }
+
+// forEntries returns an error if such writes are refused from other nodes' leaders too.
+func (r *diskReserve) forEntries() error { return r.refusing(levelRefusesEntries) }
+
+const fullHelp = "delete keys, add a node, or enlarge the disk"
+
+func (r *diskReserve) refusing(from diskLevel) error {
+	if r.current().level < from {
 		return nil
 	}
-	return errFull()
+	return kv.Errorf(kv.CodeStorageFull, kv.OutcomeNotApplied, "the node's disk is full: %s", fullHelp)
 }
 
-// forEntries returns an error if entries of other nodes' leaders are refused.
-func (r *diskReserve) forEntries() error {
-	if r.refresh(); r.level.Load() < refusesEntries {
-		return nil
+// Left implements raftnode.Reserve.
+func (r *diskReserve) Left() bool { return r.current().level < levelExhausted }
+
+// AddsData implements raftnode.Reserve.
+func (r *diskReserve) AddsData(command []byte) bool {
+	var c kvpb.Command
+	return proto.Unmarshal(command, &c) != nil || addsData(&c)
+}
+
+// logBudget returns the bounds of the Raft logs that suit the disk.
+func (r *diskReserve) logBudget() raftnode.LogBudget {
+	s, b := r.current(), raftnode.DefaultLogBudget
+	if s.size == 0 {
+		return b
 	}
-	return errFull()
-}
-
-func errFull() error {
-	return kv.Errorf(kv.CodeStorageFull, kv.OutcomeNotApplied, "the node's disk is full: free some space or add a node")
+	b.Usual = min(b.Usual, max(s.size/40, 1<<20))
+	b.Most = max(min(b.Most, s.size/10), b.Usual)
+	if s.level >= levelLow {
+		b.Usual, b.Most = b.Usual/2, b.Usual
+	}
+	return b
 }
 
 // isFull reports whether an error was caused by a full disk.
@@ -103,9 +197,11 @@ func isFull(err error) bool {
 // reservePoll is how often a node that has stopped looks whether it may start.
 const reservePoll = time.Second
 
-// awaitReserve returns when the reserve is free in a data directory, or ctx's error.
+// awaitReserve deletes the ballast of a data directory, and returns when the floor is free, or ctx's
+// error.
 func awaitReserve(ctx context.Context, fs engine.FS, dir string, why error, log *slog.Logger) error {
 	log.Error("the disk is full: the node has stopped and restarts when there is free space", "dir", dir, "err", why.Error())
+	_ = fs.Remove(fs.PathJoin(dir, ballastFile)) // it may be gone already
 	tick := time.NewTicker(reservePoll)
 	defer tick.Stop()
 	for {
@@ -118,7 +214,7 @@ func awaitReserve(ctx context.Context, fs engine.FS, dir string, why error, log 
 		if err != nil {
 			return errors.Join(why, fmt.Errorf("read the free space of %s: %w", dir, err))
 		}
-		if int64(u.AvailBytes) >= reserveOf(int64(u.TotalBytes)) {
+		if int64(u.AvailBytes) >= floorOf(int64(u.TotalBytes)) {
 			log.Info("the disk has free space again: restarting", "free", u.AvailBytes)
 			return nil
 		}

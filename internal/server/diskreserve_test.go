@@ -28,10 +28,13 @@ func TestDiskReserve(t *testing.T) {
 		}{
 			{0, 0, true, true}, // unknown
 			{1 << 30, 1 << 40, true, true},
-			{60 << 20, 1 << 40, false, true},
-			{30 << 20, 1 << 40, false, false},
-			{6 << 20, 100 << 20, true, true},
-			{4 << 20, 100 << 20, false, true},
+			{200 << 20, 1 << 40, false, true},
+			{260 << 20, 1 << 40, false, true}, // a little more than the reserve is needed to resume
+			{280 << 20, 1 << 40, true, true},
+			{260 << 20, 1 << 40, true, true},
+			{100 << 20, 1 << 40, false, false},
+			{30 << 20, 100 << 20, true, true},
+			{20 << 20, 100 << 20, false, true},
 			{0, 100 << 20, false, false},
 		} {
 			fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: tc.free, TotalBytes: tc.size})
@@ -42,6 +45,48 @@ func TestDiskReserve(t *testing.T) {
 			}
 			if clients != nil && (kv.CodeOf(clients) != kv.CodeStorageFull || kv.OutcomeOf(clients) != kv.OutcomeNotApplied) {
 				t.Error(clients)
+			}
+		}
+	})
+}
+
+// TestCompactionsUseTheReserve: their copies do not cause refusals, until half of the reserve is gone.
+func TestCompactionsUseTheReserve(t *testing.T) {
+	for free, refused := range map[uint64]bool{200 << 20: false, 100 << 20: true} {
+		fs := engine.NewMemFS()
+		fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 1 << 40})
+		r := &diskReserve{fs: fs}
+		r.countAsFree(func() int64 { return 200 << 20 })
+		if err := r.forClients(); err != nil != refused {
+			t.Errorf("with %d free: %v", free, err)
+		}
+	}
+}
+
+// TestBallast: another program fills the disk. The node deletes its ballast, uses that space only for
+// deletes, and makes a new one when there is room again.
+func TestBallast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1 << 40
+		fs := engine.NewMemFS()
+		r := &diskReserve{fs: fs, ballast: true}
+		for _, tc := range []struct {
+			free    int64
+			level   diskLevel
+			ballast bool
+		}{
+			{1 << 30, levelRoomy, true},
+			{200 << 20, levelRefusesClients, true},
+			{0, levelRefusesEntries, false},
+			{ballastOf(size), levelRefusesEntries, false},
+			{0, levelExhausted, false},
+			{kv.DiskReserve(size) + ballastOf(size)/2, levelRefusesClients, false},
+			{400 << 20, levelLow, true},
+		} {
+			fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: uint64(tc.free), TotalBytes: size})
+			time.Sleep(reserveFresh)
+			if level := r.current().level; level != tc.level || exists(fs, ballastFile) != tc.ballast {
+				t.Errorf("%+v: level %d, ballast %t", tc, level, exists(fs, ballastFile))
 			}
 		}
 	})

@@ -16,7 +16,7 @@ type exposure struct {
 // exposure returns what c exposes beyond loopback. Open client and peer ports occur only with
 // --insecure: without it, such a configuration is invalid.
 func (c Config) exposure() exposure {
-	beyond := beyondLoopback(c.HTTP.Listen)
+	beyond := beyondLoopback(c.HTTP.Listen) || c.Etcd.beyondLoopback()
 	return exposure{
 		clients: c.Security.Insecure && !c.Auth.On && beyond,
 		peers:   c.Security.Insecure && !c.Security.secured() && beyondLoopback(c.Peer.Listen),

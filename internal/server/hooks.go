@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/httpd"
+	"github.com/quorate-db/quorate/internal/shards"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/metrics"
 	"github.com/quorate-db/quorate/placement"
@@ -27,7 +28,7 @@ func (p *process) newMetrics() *metrics.Metrics {
 // hooksOf returns hooks that record the node's events in m.
 func hooksOf(m *metrics.Metrics) Hooks {
 	return Hooks{
-		HTTP: httpd.Hooks{Request: func(r httpd.RequestInfo) { m.Request(metrics.Request(r)) }},
+		HTTP: httpd.Hooks{Request: func(r httpd.RequestInfo) { m.HTTPRequest(metrics.Request(r)) }},
 		Router: router.Hooks{
 			Forwarded: func(op router.Op, took time.Duration, err error) { m.Forwarded(string(op), took, err) },
 			Handled:   func(op router.Op, took time.Duration, err error) { m.Handled(string(op), took, err) },
@@ -103,8 +104,9 @@ func snapshot(n *Node, edge *httpd.Server) metrics.Snapshot {
 		Store:   storeFigures(n),
 		Log:     logFigures(n),
 		Disk:    metrics.Disk(n.disk.usage()),
-		Peers:   peerFigures(n.mesh),
-		Checks:  health{n}.Ready(ctx),
+		DiskUse: n.diskUse(),
+		Peers:   peerFigures(n.relay().Port),
+		Checks:  n.Ready(ctx),
 		Cluster: n.control.Cluster(ctx),
 		Members: n.control.Nodes(ctx),
 	}
@@ -114,15 +116,21 @@ func snapshot(n *Node, edge *httpd.Server) metrics.Snapshot {
 	}
 	for _, r := range n.host.Replicas() {
 		out := metrics.Replica{Status: r.Status()}
-		if m, ok := r.Machine().(dataMachine); ok {
+		if m, ok := r.Machine().(shards.Machine); ok {
 			stats := m.Stats()
 			out.Keys, out.Bytes, out.DiskBytes, out.RequestIDs = stats.Keys, stats.Bytes, m.DiskBytes(), stats.Requests
-			out.Reads, out.Writes = n.loads.served(out.Status.ID.Shard)
+			out.Reads, out.Writes = n.shards.Served(out.Status.ID.Shard)
 			frozen, _ := m.Frozen()
 			out.Frozen = frozen > 0
+			if k, has := m.Keyspace(); k != nil && out.Status.LeaderReady {
+				s.Keyspaces = append(s.Keyspaces, metrics.Keyspace{
+					Name: k.Name, Revision: has.Revision, Keys: has.Keys, Leases: has.Leases,
+					Bytes: has.LiveBytes, HistoryBytes: has.RetainedBytes - has.LiveBytes, QuotaBytes: k.QuotaBytes,
+				})
+			}
 			if stats.Locks > 0 && out.Status.LeaderReady {
 				s.Locks.Count += stats.Locks
-				s.Locks.Oldest = max(s.Locks.Oldest, lockAge(r, stats.Locked))
+				s.Locks.Oldest = max(s.Locks.Oldest, shards.LockAge(r, stats.Locked))
 			}
 		}
 		s.Replicas = append(s.Replicas, out)

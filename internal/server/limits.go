@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate-db/quorate/httpd"
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -45,9 +45,9 @@ func (c Config) hosts() []string {
 	return names
 }
 
-// limits returns the limits in the form that httpd takes.
-func (c Clients) limits() httpd.Limits {
-	l := httpd.Limits{Connections: c.Connections}
+// limits returns the limits in the form that the gateway takes.
+func (c Clients) limits() gateway.Limits {
+	l := gateway.Limits{Connections: c.Connections}
 	if c.Connections != 0 {
 		l.ConnectionsPerClient = c.Connections / 2
 	}

@@ -8,8 +8,7 @@ import (
 	"log/slog"
 	"time"
 
-	"golang.org/x/time/rate"
-
+	"github.com/quorate-db/quorate/internal/shards"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -41,8 +40,10 @@ type World struct {
 	// Steady is a clock for intervals that never jumps. If it is nil, Now is used, whose times
 	// must then have a monotonic reading, as those of time.Now do.
 	Steady func() time.Time
-	Logger *slog.Logger
-	Hooks  Hooks
+	// Monotonic is the clock against which jumps of Now are noticed. If it is nil, time.Now is used.
+	Monotonic func() time.Time
+	Logger    *slog.Logger
+	Hooks     Hooks
 	// Timing holds settings that Config.Timing does not have; zero fields take the defaults.
 	Timing raftnode.Timing
 	// BeforeLogWrite, if not nil, is called before each write to the shared Raft log. A
@@ -56,25 +57,28 @@ type Node struct {
 	world  World
 	log    *slog.Logger
 
+	storage
 	lock     io.Closer
 	identity *Identity
 	book     *addressBook
 	mesh     Mesh
-	raftLog  *raftlog.Shared
-	logs     *raftnode.NodeLogs
-	db       *store.DB
-	disk     *diskUsage
 	machine  *meta.Machine
 	host     *raftnode.Host
 	control  *placement.Control
 	router   *router.Router
-	sweeper  *sweeper
+	shards   *shards.Set
+	care     *care
 
-	loads        *loads
-	snapshotRate *rate.Limiter
-	shapes       *shapes
+	started bool       // Open has succeeded
+	fatal   chan error // the first reason to end the process; one slot
+}
 
-	fatal chan error // the first reason to end the process; one slot
+// storage holds the stores in a node's data directory.
+type storage struct {
+	raftLog *raftlog.Shared
+	logs    *raftnode.NodeLogs
+	db      *store.DB
+	disk    *diskUsage
 }
 
 const lockFile = "LOCK"
@@ -84,12 +88,11 @@ const lockFile = "LOCK"
 func Open(ctx context.Context, config Config, world World) (*Node, error) {
 	n := &Node{
 		config: config, world: world, log: world.Logger, fatal: make(chan error, 1),
-		loads: &loads{}, snapshotRate: newSnapshotRate(),
 	}
 	if err := n.open(ctx); err != nil {
 		closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), config.Timing.ShutdownWait)
 		defer cancel()
-		return nil, errors.Join(err, n.Close(closeCtx))
+		return nil, errors.Join(withRemedy(err), n.Close(closeCtx))
 	}
 	return n, nil
 }
@@ -101,51 +104,57 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.refuseHalfRecovered(); err != nil {
 		return err
 	}
+	n.openCare()
 	if err := n.openStorage(); err != nil {
 		return err
 	}
-	var err error
-	n.mesh, err = n.world.Mesh(n.identity, n.book.lookup, n.book.learn)
+	direct, err := n.world.Mesh(n.identity, n.book.lookup, n.book.learn)
 	if err != nil {
 		return err
 	}
-	if n.host, err = raftnode.Open(ctx, n.hostOptions()); err != nil {
+	n.mesh = peer.NewRelay(direct, n.memberIDs, n.log)
+	if n.host, err = raftnode.Open(ctx, n.care.hostOptions(n.hostOptions())); err != nil {
 		return fmt.Errorf("start replicas: %w", err)
 	}
-	n.shapes.start(n.host, n.db, n.machine.State, n.logs.Hosted)
-	if err := n.adoptChildren(); err != nil {
+	if err := n.shards.Start(n.host, n.machine.State); err != nil {
 		return err
 	}
 	if n.control, err = placement.New(n.controlOptions()); err != nil {
 		return err
 	}
 	n.control.Register()
+	local := n.shards.Local(n.disk.keeper.admit)
 	n.router = router.New(router.Options{
 		Self:   n.identity.Node(),
-		Local:  localShards{n.host, n.loads, &n.disk.reserve},
-		Map:    n.shapes.shards,
+		Local:  local,
+		Map:    n.shards.Map(),
 		Peers:  routerPeers{n.mesh},
 		Now:    n.world.Now,
 		Check:  store.CheckCommand,
 		Logger: n.log,
 		Hooks:  n.world.Hooks.Router,
+		Level:  n.Level,
 
-		Transactions: func() bool { return n.machine.State().EntryFormat() >= kv.EntryFormatTransactions },
+		RoundTrip: n.relay().RoundTrip,
+		History:   n.history,
+		Expirer:   n.shards.Expirer(local, n.Level),
 	})
 	n.router.Register()
+	n.disk.keeper.start(n.db, n.host, n.mesh)
+	n.prepareCare()
 	if err := n.mesh.Start(); err != nil {
 		return fmt.Errorf("peer port: %w", err)
 	}
-	n.control.Start()
-	n.sweeper = newSweeper(n.host, n.router, n.history, n.log)
-	n.sweeper.start()
+	n.startCare()
+	n.shards.StartSweeps(n.router, n.history)
+	n.started = true
 	return nil
 }
 
 // history returns the cluster's setting of that name, 0 as long as this node does not know it.
 func (n *Node) history() time.Duration {
 	state := n.machine.State()
-	if state.ClusterID() == "" {
+	if state.ClusterID() == "" || state.Level() == kv.Level1 { // which had no such setting
 		return 0
 	}
 	return time.Duration(state.Config().History)
@@ -174,9 +183,13 @@ func (n *Node) openDataDir() error {
 		return fmt.Errorf("data directory %s is in use by another process: %w", dir, err)
 	}
 	n.lock = lock
+	if err := checkOwnFiles(fs, dir); err != nil {
+		return err
+	}
 	if n.identity, err = openIdentity(fs, dir); err != nil {
 		return fmt.Errorf("identity: %w", err)
 	}
+	n.identity.die = n.die
 	n.log = n.log.With("name", n.name())
 	if n.world.OnDisk {
 		keepPrivate(dir, n.log)
@@ -194,12 +207,15 @@ func (n *Node) name() string {
 }
 
 func (n *Node) openStorage() error {
-	fs, dir, memory := n.world.FS, n.config.DataDir, n.config.Memory
+	dir := n.config.DataDir
+	reserve := &diskReserve{fs: n.world.FS, dir: dir, ballast: n.world.OnDisk}
+	size := reserve.current().size
+	fs, memory := engine.KeepFree(n.world.FS, floorOf(size)), shareMemory(n.config.Memory, size)
 	var err error
 	n.raftLog, err = raftlog.OpenShared(fs, fs.PathJoin(dir, "raftlog"), raftlog.Options{
-		EntryCacheBytes: memory / 8,
-		BlockCacheBytes: memory / 8,
-		MemTableBytes:   memory / 8,
+		EntryCacheBytes: memory.logEntries,
+		BlockCacheBytes: memory.logBlocks,
+		MemTableBytes:   memory.logMemtable,
 		BeforeCommit:    n.world.BeforeLogWrite,
 		Logger:          n.log,
 		OnFatal:         func(err error) { n.die(fmt.Errorf("raft log: %w", err)) },
@@ -216,31 +232,37 @@ func (n *Node) openStorage() error {
 		}
 	}
 	n.logs = raftnode.NewNodeLogs(n.raftLog, boltDir)
+	if err := n.noteFirstLevel(); err != nil {
+		return err
+	}
 	n.machine = meta.NewMachine()
-	n.shapes = newShapes(n.identity.Node(), meta.NewMap(n.machine), n.loads, n.log)
-	n.db, err = store.Open(store.Options{
+	n.shards = shards.New(shards.Options{Self: n.identity.Node(), Logs: n.logs, Map: meta.NewMap(n.machine), Now: n.world.Now, Logger: n.log})
+	n.db, err = n.openStore(store.Options{
 		Dir:           fs.PathJoin(dir, "store"),
 		FS:            fs,
-		CacheBytes:    memory / 2,
-		MemtableBytes: uint64(memory / 8),
+		CacheBytes:    memory.storeCache,
+		MemtableBytes: uint64(memory.storeMemtable),
 		Logger:        n.log,
 		OnFatal:       func(err error) { n.die(fmt.Errorf("store: %w", err)) },
 		Node:          n.identity.Node(),
 		Hosted:        n.logs.Hosted,
-		OnShape:       n.shapes.note,
+		OnShape:       n.shards.OnShape,
 	})
 	if err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
-	if err := n.reconcile(); err != nil {
-		return fmt.Errorf("finish interrupted changes: %w", err)
+	if err := n.shards.UseStore(n.db); err != nil {
+		return err
 	}
-	n.disk = diskOf(n)
+	n.disk = diskOf(n, reserve)
 	return nil
 }
 
 // die reports on Fatal that the process must end. Only the first reason counts.
 func (n *Node) die(err error) {
+	if n.care != nil {
+		n.care.failed.Store(true)
+	}
 	select {
 	case n.fatal <- err:
 	default:
@@ -261,7 +283,7 @@ func (n *Node) Router() *router.Router { return n.router }
 func (n *Node) Control() *placement.Control { return n.control }
 
 // Actions returns the operations on shards that the control plane runs through this node.
-func (n *Node) Actions() placement.Actions { return controlActions{n} }
+func (n *Node) Actions() placement.Actions { return n.shards.Actions() }
 
 // Host returns the node's replicas.
 func (n *Node) Host() *raftnode.Host { return n.host }
@@ -276,14 +298,20 @@ func (n *Node) Meta() *meta.Machine { return n.machine }
 // lasts; a context that has ended stops the node as fast as a crash would.
 func (n *Node) Close(ctx context.Context) error {
 	var errs []error
-	if n.sweeper != nil {
-		n.sweeper.close()
+	if n.care != nil {
+		n.care.close()
+	}
+	if n.shards != nil {
+		n.shards.StopSweeps()
+	}
+	if n.disk != nil {
+		n.disk.keeper.close()
 	}
 	if n.control != nil {
 		n.control.Close()
 	}
-	if n.shapes != nil {
-		n.shapes.close()
+	if n.shards != nil {
+		n.shards.Close()
 	}
 	if n.host != nil {
 		// Close transfers leadership, which needs the mesh.
@@ -301,8 +329,21 @@ func (n *Node) Close(ctx context.Context) error {
 	if n.raftLog != nil {
 		errs = append(errs, n.raftLog.Close())
 	}
+	if n.started {
+		n.care.witness.stopped()
+	}
 	if n.lock != nil {
 		errs = append(errs, n.lock.Close())
 	}
 	return errors.Join(errs...)
+}
+
+// origin returns the cluster's id and the time of its founding, as far as this node knows them. The
+// time is that of the first event, and 0 once that is no longer kept.
+func (n *Node) origin() (id string, foundedMs int64) {
+	state := n.machine.State()
+	if events := state.Events(); len(events) > 0 && events[0].Seq == 1 {
+		foundedMs = events[0].TimeMs
+	}
+	return state.ClusterID(), foundedMs
 }

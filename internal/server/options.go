@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/quorate-db/quorate/httpd"
+	"github.com/quorate-db/quorate/internal/shards"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement"
@@ -59,31 +60,37 @@ func (n *Node) hostOptions() raftnode.Options {
 			return n.db.DropReplica(id.Shard)
 		},
 		Ended:        func(shard kv.ShardID) bool { return n.machine.State().Retired(shard) != nil },
-		SnapshotRate: n.snapshotRate,
+		SnapshotRate: n.shards.SnapshotRate(),
 		Room:         n.disk.reserve.forEntries,
+		Reserve:      n.disk.reserve,
+		LogBudget:    n.disk.reserve.logBudget,
 	}
 }
 
 // machineOf returns the state machine of a replica.
 func (n *Node) machineOf(r raftnode.Record) (raftnode.StateMachine, error) {
 	if r.ID.Shard == kv.MetaShard {
-		return metaMachine{n.machine}, nil
+		return shards.MetaMachine{Machine: n.machine}, nil
 	}
 	var initial kvpb.ShardDescriptor
 	if err := proto.Unmarshal(r.Payload, &initial); err != nil {
 		return nil, fmt.Errorf("record of %s: %w", r.ID, err)
 	}
 	var config []byte
-	if len(r.Members) > 0 {
+	if len(r.Members) > 0 && len(n.asides()) == 0 { // a lost state is fetched; its log may not reach back
 		config = raftnode.EncodeMembers(slices.SortedFunc(slices.Values(r.Members), func(a, b kv.Member) int {
 			return cmp.Compare(a.ID.Node, b.ID.Node)
 		}))
 	}
-	replica, err := n.db.OpenInitial(r.ID.Shard, &initial, config)
+	open := n.db.OpenInitial
+	if r.FirstLevel {
+		open = n.db.OpenFirstLevel
+	}
+	replica, err := open(r.ID.Shard, &initial, config)
 	if err != nil {
 		return nil, err
 	}
-	return dataMachine{replica}, nil
+	return shards.Machine{Replica: replica}, nil
 }
 
 // diskUsed returns the used and free bytes of the disk for the control plane.
@@ -114,14 +121,18 @@ func (n *Node) controlOptions() placement.Options {
 		Expect:         c.Expect,
 		Machine:        n.machine,
 		Identity:       n.identity,
-		Meta:           metaReplica{n.host},
-		Replicas:       controlReplicas{host: n.host, logs: n.logs, loads: n.loads, shard: n.shapes.shards.Lookup},
-		Actions:        controlActions{n},
-		Peers:          controlPeers{routerPeers{n.mesh}},
+		Meta:           n.shards.Meta(),
+		Replicas:       n.shards.Replicas(),
+		Actions:        n.shards.Actions(),
+		Peers:          controlPeers{routerPeers{n.mesh}, n.relay()},
 		SplitPoints:    points,
 		Config:         c.Cluster,
 		LearnAddresses: n.book.learn,
+		LearnLevel:     n.learnLevel,
+		Condition:      n.care.condition,
 		Disk:           n.diskUsed,
+		Ailments:       n.ailments,
+		DiskUse:        n.diskUse,
 		Now:            n.world.steady(),
 		Logger:         n.log,
 		Hooks:          n.world.Hooks.Placement,

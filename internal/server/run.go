@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/httpd"
+	"github.com/quorate-db/quorate/internal/auth"
+	"github.com/quorate-db/quorate/internal/distant"
 	"github.com/quorate-db/quorate/internal/pki"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/metrics"
@@ -22,10 +24,13 @@ import (
 
 // Run runs a node with its listeners until ctx ends, then shuts it down cleanly. It returns an
 // error if something fails that the process must not survive. After a stop because of a full
-// disk, it restarts the node when there is space.
+// disk, it restarts the node when there is space; after one for a damaged database, at once.
 func Run(ctx context.Context, config Config, log *slog.Logger) error {
 	for {
 		err := runOnce(ctx, config, log)
+		if ctx.Err() == nil && errors.Is(err, errRebuild) {
+			continue
+		}
 		if ctx.Err() != nil || !isFull(err) {
 			return err
 		}
@@ -36,7 +41,7 @@ func Run(ctx context.Context, config Config, log *slog.Logger) error {
 }
 
 func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
-	p := &process{config: config, log: log, auditLogs: newAuditLogs()}
+	p := &process{config: config, log: log, auditLogs: auth.NewAuditLogs()}
 	p.meter = p.newMetrics()
 	if err := p.secure(); err != nil {
 		return err
@@ -75,7 +80,8 @@ type process struct {
 	webHosts []string // names and addresses in the cluster's certificate for clients
 
 	node      *Node
-	auditLogs *auditLogs
+	stopEtcd  func(context.Context)
+	auditLogs *auth.AuditLogs
 }
 
 // ignoreClosed forgives closing a listener that the mesh has closed already.
@@ -131,8 +137,12 @@ func (p *process) mesh(l net.Listener) func(*Identity, func(kv.NodeID) (string, 
 			Advertise: p.config.Peer.Advertise,
 			Listener:  l,
 			Directory: lookup,
+			Admit:     id.admit,
 			Logger:    p.log,
 			Hooks:     hooks,
+		}
+		if p.config.PeerDelays != "" {
+			o.Dial = distant.Dialer(p.config.PeerDelays, p.config.Zone)
 		}
 		var err error
 		if o.Security, err = p.peerSecurity(id.Node()); err != nil {
@@ -142,7 +152,8 @@ func (p *process) mesh(l net.Listener) func(*Identity, func(kv.NodeID) (string, 
 		if err != nil {
 			return nil, err
 		}
-		m.Handle(peer.MethodAudit, p.auditLogs.onAsked)
+		m.Handle(peer.MethodAudit, p.auditLogs.Serve)
+		m.Handle(peer.MethodEtcdURL, p.serveEtcdURL)
 		return m, nil
 	}
 }
@@ -150,35 +161,42 @@ func (p *process) mesh(l net.Listener) func(*Identity, func(kv.NodeID) (string, 
 // serve runs the HTTP server until ctx ends or the node fails, then stops both: the HTTP server
 // first, while the node can still answer requests in flight.
 func (p *process) serve(ctx context.Context) error {
-	guard, err := p.guard()
+	authn, err := p.startAuth()
 	if err != nil {
 		return errors.Join(err, p.closeNode(ctx))
 	}
-	defer guard.close()
+	defer authn.close()
 	l, err := p.listenHTTP(ctx)
 	if err != nil {
 		return errors.Join(err, p.closeNode(ctx))
 	}
+	gate := p.newGateway(authn.tokens)
+	if p.stopEtcd, err = p.serveEtcd(ctx, gate); err != nil {
+		return errors.Join(err, l.Close(), p.closeNode(ctx))
+	}
+	probes := health{p.node, authn.tokens}
 	edge := httpd.New(httpd.Options{
 		Admin:   admin{p.node.Control(), p.node, p.validities},
-		Access:  guard.access(),
+		Gateway: gate,
 		Tokens:  p.node.Control(),
-		Audit:   guard.auditLogs(),
-		Data:    p.node.Router(),
+		Audit:   authn.logs,
 		Cluster: clusterViews{p.node.Control()},
-		Health:  health{p.node},
+		Health:  probes,
 		Metrics: p.meter.Handler(),
-		Hooks:   guard.hooks(hooksOf(p.meter).HTTP),
+		Hooks:   authn.hooks(hooksOf(p.meter).HTTP),
 		Logger:  p.node.log,
 		Release: p.config.Release,
+		Now:     p.node.world.Now,
 		TLS:     p.webTLS,
 		Self:    p.node.Identity().Node(),
-		Limits:  p.config.Clients.limits(),
 
-		AllowedHosts: p.config.hosts(),
+		Origin:          p.node.origin,
+		AllowedHosts:    p.config.hosts(),
+		FoundedAtLevel1: p.node.FoundedAtLevel1,
 	})
 	p.meter.Watch(func() metrics.Snapshot {
 		s := snapshot(p.node, edge)
+		s.Checks = append(s.Checks, probes.tokenChecks()...)
 		if p.ring != nil {
 			s.Secrets = p.ring.IDs()
 		}
@@ -226,6 +244,7 @@ func (p *process) stop(ctx context.Context, edge *httpd.Server, served <-chan er
 		// forwarded.
 		var handing sync.WaitGroup
 		handing.Go(func() { p.node.host.HandOver(ctx) })
+		handing.Go(func() { p.stopEtcd(ctx) })
 		edgeErr := edge.Shutdown(ctx)
 		handing.Wait()
 		serveErr := <-served

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/shards"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement"
@@ -72,7 +73,7 @@ func TestRecoverAcrossChangedRanges(t *testing.T) {
 			if !ok {
 				t.Fatal("there is no successor")
 			}
-			d := r.Machine().(dataMachine).Descriptor()
+			d := r.Machine().(shards.Machine).Descriptor()
 			if got := string(d.Start) + "-" + string(d.End); got != c.want || d.Generation <= 6 {
 				t.Errorf("the successor has %s at generation %d, want %s", got, d.Generation, c.want)
 			}

@@ -57,7 +57,7 @@ func (p *process) secureWeb() error {
 		p.watchCertificates(pair)
 		get = func() (*tls.Certificate, error) { return pair.Certificate(), nil }
 	} else {
-		p.webHosts = webHosts(p.config.HTTP, w.Hosts)
+		p.webHosts = webHosts(p.config.HTTP, slices.Concat(w.Hosts, p.config.Etcd.hosts()))
 		p.log.Info("serving clients over HTTPS with the cluster's certificate", "hosts", p.webHosts)
 	}
 	p.webTLS = pki.WebConfig(get)

@@ -27,7 +27,16 @@ type Node struct {
 	State           kv.NodeState `json:"state"`
 	ReadsPerSecond  float64      `json:"reads_per_second"`
 	WritesPerSecond float64      `json:"writes_per_second"`
+	Level           kv.Level     `json:"level,omitempty"` // the newest that its release knows; 0 = not reported
 	kv.Manual
+	Measured
+}
+
+// Measured is what was measured of a node's disk and distance.
+type Measured struct {
+	kv.DiskUse
+	// RoundTripMs is the round trip from the node that responds; 0 = it is that node, or does not answer it.
+	RoundTripMs float64 `json:"round_trip_ms,omitempty"`
 }
 
 // Nodes is a list of nodes.
@@ -42,7 +51,7 @@ func NodeOf(n *kv.NodeInfo) Node {
 		Release: n.Release, Alive: n.Alive, LastSeen: optionalTimeOf(n.LastSeenMs), Draining: n.Draining, MetaRole: n.MetaRole,
 		Replicas: n.Replicas, Leaders: n.Leaders, DiskBytes: n.DiskBytes, DiskFree: n.DiskFree, Bytes: n.Bytes,
 		State: n.State, ReadsPerSecond: rateOf(n.Reads), WritesPerSecond: rateOf(n.Writes),
-		Manual: n.Manual,
+		Level: n.Level, Manual: n.Manual, Measured: Measured{DiskUse: n.Disk},
 	}
 	switch {
 	case n.State != "":
@@ -167,18 +176,25 @@ func (s *Shard) UnmarshalJSON(b []byte) error {
 
 // Cluster sums a cluster up.
 type Cluster struct {
-	ID                string `json:"id"`
-	Nodes             int    `json:"nodes"`
-	NodesAlive        int    `json:"nodes_alive"`
-	Shards            int    `json:"shards"`
-	ShardsWithLeader  int    `json:"shards_with_leader"`
-	ReplicationFactor int    `json:"replication_factor"`
-	MetaLeader        string `json:"meta_leader,omitempty"`
+	ID                string   `json:"id"`
+	Nodes             int      `json:"nodes"`
+	NodesAlive        int      `json:"nodes_alive"`
+	Shards            int      `json:"shards"`
+	ShardsWithLeader  int      `json:"shards_with_leader"`
+	ReplicationFactor int      `json:"replication_factor"`
+	MetaLeader        string   `json:"meta_leader,omitempty"`
+	Level             kv.Level `json:"level,omitempty"` // 0 = not known
+	LastBackup        Time     `json:"last_backup,omitzero"`
 }
 
 // ClusterOf returns the document for a cluster.
 func ClusterOf(c *kv.ClusterInfo) Cluster {
-	return Cluster{c.ID, c.Nodes, c.NodesAlive, c.Shards, c.ShardsWithLeader, c.ReplicationFactor, nodeOf(c.MetaLeader)}
+	return Cluster{c.ID, c.Nodes, c.NodesAlive, c.Shards, c.ShardsWithLeader, c.ReplicationFactor, nodeOf(c.MetaLeader), c.Level, optionalTimeOf(c.BackupMs)}
+}
+
+// Finalized is the response to the end of an upgrade.
+type Finalized struct {
+	Level kv.Level `json:"level"` // of the cluster
 }
 
 // Version describes the binary of the node that answers.

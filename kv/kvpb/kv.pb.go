@@ -44,6 +44,9 @@ const (
 	CommandKind_COMMAND_LOCK   CommandKind = 9  // lock all keys of the attempt, or none
 	CommandKind_COMMAND_DECIDE CommandKind = 10 // with a Txn: commit it. Without: ask, and end the attempt if it is undecided
 	CommandKind_COMMAND_UNLOCK CommandKind = 11 // write what was decided, and remove the locks
+	// Makes the shard a keyspace, changes its rules or its stage, or makes it a plain shard again: see
+	// ShapeChange.keyspace. Like a change of the range, it uses one version and raises the generation.
+	CommandKind_COMMAND_KEYSPACE CommandKind = 12
 )
 
 // Enum value maps for CommandKind.
@@ -61,6 +64,7 @@ var (
 		9:  "COMMAND_LOCK",
 		10: "COMMAND_DECIDE",
 		11: "COMMAND_UNLOCK",
+		12: "COMMAND_KEYSPACE",
 	}
 	CommandKind_value = map[string]int32{
 		"COMMAND_UNSPECIFIED":   0,
@@ -75,6 +79,7 @@ var (
 		"COMMAND_LOCK":          9,
 		"COMMAND_DECIDE":        10,
 		"COMMAND_UNLOCK":        11,
+		"COMMAND_KEYSPACE":      12,
 	}
 )
 
@@ -118,6 +123,10 @@ const (
 	GuardKind_GUARD_AT_LEAST  GuardKind = 6
 	GuardKind_GUARD_AT_MOST   GuardKind = 7
 	GuardKind_GUARD_UNCHANGED GuardKind = 8 // nothing in [key, end_key) has changed above the one version
+	// In a keyspace: target of the key stands in relation to value (TARGET_VALUE) or bound. With end_key,
+	// that of every key in [key, end_key), at most kv.ComparedKeysMax. Where there is no key, a
+	// comparison of the value is false, and every number is 0.
+	GuardKind_GUARD_COMPARE GuardKind = 9
 )
 
 // Enum value maps for GuardKind.
@@ -132,6 +141,7 @@ var (
 		6: "GUARD_AT_LEAST",
 		7: "GUARD_AT_MOST",
 		8: "GUARD_UNCHANGED",
+		9: "GUARD_COMPARE",
 	}
 	GuardKind_value = map[string]int32{
 		"GUARD_UNSPECIFIED": 0,
@@ -143,6 +153,7 @@ var (
 		"GUARD_AT_LEAST":    6,
 		"GUARD_AT_MOST":     7,
 		"GUARD_UNCHANGED":   8,
+		"GUARD_COMPARE":     9,
 	}
 )
 
@@ -173,6 +184,119 @@ func (GuardKind) EnumDescriptor() ([]byte, []int) {
 	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{1}
 }
 
+type CompareTarget int32
+
+const (
+	CompareTarget_TARGET_UNSPECIFIED     CompareTarget = 0
+	CompareTarget_TARGET_VALUE           CompareTarget = 1
+	CompareTarget_TARGET_WRITES          CompareTarget = 2
+	CompareTarget_TARGET_CREATE_REVISION CompareTarget = 3
+	CompareTarget_TARGET_REVISION        CompareTarget = 4
+	CompareTarget_TARGET_LEASE           CompareTarget = 5
+)
+
+// Enum value maps for CompareTarget.
+var (
+	CompareTarget_name = map[int32]string{
+		0: "TARGET_UNSPECIFIED",
+		1: "TARGET_VALUE",
+		2: "TARGET_WRITES",
+		3: "TARGET_CREATE_REVISION",
+		4: "TARGET_REVISION",
+		5: "TARGET_LEASE",
+	}
+	CompareTarget_value = map[string]int32{
+		"TARGET_UNSPECIFIED":     0,
+		"TARGET_VALUE":           1,
+		"TARGET_WRITES":          2,
+		"TARGET_CREATE_REVISION": 3,
+		"TARGET_REVISION":        4,
+		"TARGET_LEASE":           5,
+	}
+)
+
+func (x CompareTarget) Enum() *CompareTarget {
+	p := new(CompareTarget)
+	*p = x
+	return p
+}
+
+func (x CompareTarget) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CompareTarget) Descriptor() protoreflect.EnumDescriptor {
+	return file_kv_kvpb_kv_proto_enumTypes[2].Descriptor()
+}
+
+func (CompareTarget) Type() protoreflect.EnumType {
+	return &file_kv_kvpb_kv_proto_enumTypes[2]
+}
+
+func (x CompareTarget) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CompareTarget.Descriptor instead.
+func (CompareTarget) EnumDescriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{2}
+}
+
+type CompareRelation int32
+
+const (
+	CompareRelation_RELATION_UNSPECIFIED CompareRelation = 0
+	CompareRelation_RELATION_EQUAL       CompareRelation = 1
+	CompareRelation_RELATION_NOT_EQUAL   CompareRelation = 2
+	CompareRelation_RELATION_LESS        CompareRelation = 3 // what the key has is less than what the guard has
+	CompareRelation_RELATION_GREATER     CompareRelation = 4
+)
+
+// Enum value maps for CompareRelation.
+var (
+	CompareRelation_name = map[int32]string{
+		0: "RELATION_UNSPECIFIED",
+		1: "RELATION_EQUAL",
+		2: "RELATION_NOT_EQUAL",
+		3: "RELATION_LESS",
+		4: "RELATION_GREATER",
+	}
+	CompareRelation_value = map[string]int32{
+		"RELATION_UNSPECIFIED": 0,
+		"RELATION_EQUAL":       1,
+		"RELATION_NOT_EQUAL":   2,
+		"RELATION_LESS":        3,
+		"RELATION_GREATER":     4,
+	}
+)
+
+func (x CompareRelation) Enum() *CompareRelation {
+	p := new(CompareRelation)
+	*p = x
+	return p
+}
+
+func (x CompareRelation) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CompareRelation) Descriptor() protoreflect.EnumDescriptor {
+	return file_kv_kvpb_kv_proto_enumTypes[3].Descriptor()
+}
+
+func (CompareRelation) Type() protoreflect.EnumType {
+	return &file_kv_kvpb_kv_proto_enumTypes[3]
+}
+
+func (x CompareRelation) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CompareRelation.Descriptor instead.
+func (CompareRelation) EnumDescriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{3}
+}
+
 type OpKind int32
 
 const (
@@ -183,18 +307,43 @@ const (
 	OpKind_OP_GET          OpKind = 4
 	OpKind_OP_DELETE_RANGE OpKind = 5 // [key, end_key)
 	OpKind_OP_TOUCH        OpKind = 6 // change only the expiry: the key keeps its version
+	// The following need a keyspace. All but OP_LOAD have its prefix as their key.
+	//
+	// Runs Op.txn, at most kv.NestingMax deep. Guards at every depth see the state before the whole
+	// transaction. A false guard selects otherwise, even if that is empty. It has no fences.
+	OpKind_OP_TXN OpKind = 7
+	// GRANT, RENEW and REVOKE are the only operation of their transaction.
+	OpKind_OP_GRANT  OpKind = 8  // creates Op.lease with ttl_ms. REASON_LEASE_EXISTS, REASON_TOO_MANY_LEASES
+	OpKind_OP_RENEW  OpKind = 9  // Op.lease begins its TTL again, also after its deadline. REASON_LEASE_NOT_FOUND
+	OpKind_OP_REVOKE OpKind = 10 // removes Op.lease and its keys at one revision. REASON_LEASE_NOT_FOUND
+	// Raises the compacted revision to Op.revision. REASON_COMPACTED unless that is higher,
+	// REASON_FUTURE_REVISION.
+	OpKind_OP_COMPACT OpKind = 11
+	// Refuses the transaction unless Op.revision could be read before it: REASON_COMPACTED,
+	// REASON_FUTURE_REVISION. 0 always can.
+	OpKind_OP_READABLE OpKind = 12
+	// Writes a key as Op.loaded describes it, with value, content_type, and ttl_ms or lease. It creates
+	// the lease if that is missing. The only operation that a loading keyspace accepts, and no other does.
+	OpKind_OP_LOAD OpKind = 13
 )
 
 // Enum value maps for OpKind.
 var (
 	OpKind_name = map[int32]string{
-		0: "OP_UNSPECIFIED",
-		1: "OP_PUT",
-		2: "OP_DELETE",
-		3: "OP_ADD",
-		4: "OP_GET",
-		5: "OP_DELETE_RANGE",
-		6: "OP_TOUCH",
+		0:  "OP_UNSPECIFIED",
+		1:  "OP_PUT",
+		2:  "OP_DELETE",
+		3:  "OP_ADD",
+		4:  "OP_GET",
+		5:  "OP_DELETE_RANGE",
+		6:  "OP_TOUCH",
+		7:  "OP_TXN",
+		8:  "OP_GRANT",
+		9:  "OP_RENEW",
+		10: "OP_REVOKE",
+		11: "OP_COMPACT",
+		12: "OP_READABLE",
+		13: "OP_LOAD",
 	}
 	OpKind_value = map[string]int32{
 		"OP_UNSPECIFIED":  0,
@@ -204,6 +353,13 @@ var (
 		"OP_GET":          4,
 		"OP_DELETE_RANGE": 5,
 		"OP_TOUCH":        6,
+		"OP_TXN":          7,
+		"OP_GRANT":        8,
+		"OP_RENEW":        9,
+		"OP_REVOKE":       10,
+		"OP_COMPACT":      11,
+		"OP_READABLE":     12,
+		"OP_LOAD":         13,
 	}
 )
 
@@ -218,11 +374,11 @@ func (x OpKind) String() string {
 }
 
 func (OpKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kv_kvpb_kv_proto_enumTypes[2].Descriptor()
+	return file_kv_kvpb_kv_proto_enumTypes[4].Descriptor()
 }
 
 func (OpKind) Type() protoreflect.EnumType {
-	return &file_kv_kvpb_kv_proto_enumTypes[2]
+	return &file_kv_kvpb_kv_proto_enumTypes[4]
 }
 
 func (x OpKind) Number() protoreflect.EnumNumber {
@@ -231,7 +387,7 @@ func (x OpKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OpKind.Descriptor instead.
 func (OpKind) EnumDescriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{2}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{4}
 }
 
 type Status int32
@@ -312,11 +468,11 @@ func (x Status) String() string {
 }
 
 func (Status) Descriptor() protoreflect.EnumDescriptor {
-	return file_kv_kvpb_kv_proto_enumTypes[3].Descriptor()
+	return file_kv_kvpb_kv_proto_enumTypes[5].Descriptor()
 }
 
 func (Status) Type() protoreflect.EnumType {
-	return &file_kv_kvpb_kv_proto_enumTypes[3]
+	return &file_kv_kvpb_kv_proto_enumTypes[5]
 }
 
 func (x Status) Number() protoreflect.EnumNumber {
@@ -325,7 +481,88 @@ func (x Status) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Status.Descriptor instead.
 func (Status) EnumDescriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{3}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{5}
+}
+
+// Reason says why a keyspace has refused something. The status is STATUS_CONFLICT, and nothing was
+// applied. kv.Refused makes the error.
+type Reason int32
+
+const (
+	Reason_REASON_UNSPECIFIED     Reason = 0
+	Reason_REASON_NO_KEYSPACE     Reason = 1 // the shard is no keyspace, or has another name
+	Reason_REASON_NOT_OPEN        Reason = 2 // its stage does not allow this
+	Reason_REASON_COMPACTED       Reason = 3 // the revision is below the compacted one
+	Reason_REASON_FUTURE_REVISION Reason = 4
+	Reason_REASON_LEASE_NOT_FOUND Reason = 5
+	Reason_REASON_LEASE_EXISTS    Reason = 6
+	Reason_REASON_TOO_MANY_LEASES Reason = 7
+	Reason_REASON_KEY_NOT_FOUND   Reason = 8  // keep_value, keep_lease
+	Reason_REASON_KEY_LEASED      Reason = 9  // a touch, or an add with a TTL, of a key that has a lease
+	Reason_REASON_QUOTA           Reason = 10 // the live keys and values would grow beyond the quota
+	Reason_REASON_TOO_LARGE       Reason = 11 // a revision, a lease or a compared range would exceed its limit
+	Reason_REASON_SEVERAL_SHARDS  Reason = 12 // LOCK, DECIDE: a transaction over several shards may write in the keyspace
+)
+
+// Enum value maps for Reason.
+var (
+	Reason_name = map[int32]string{
+		0:  "REASON_UNSPECIFIED",
+		1:  "REASON_NO_KEYSPACE",
+		2:  "REASON_NOT_OPEN",
+		3:  "REASON_COMPACTED",
+		4:  "REASON_FUTURE_REVISION",
+		5:  "REASON_LEASE_NOT_FOUND",
+		6:  "REASON_LEASE_EXISTS",
+		7:  "REASON_TOO_MANY_LEASES",
+		8:  "REASON_KEY_NOT_FOUND",
+		9:  "REASON_KEY_LEASED",
+		10: "REASON_QUOTA",
+		11: "REASON_TOO_LARGE",
+		12: "REASON_SEVERAL_SHARDS",
+	}
+	Reason_value = map[string]int32{
+		"REASON_UNSPECIFIED":     0,
+		"REASON_NO_KEYSPACE":     1,
+		"REASON_NOT_OPEN":        2,
+		"REASON_COMPACTED":       3,
+		"REASON_FUTURE_REVISION": 4,
+		"REASON_LEASE_NOT_FOUND": 5,
+		"REASON_LEASE_EXISTS":    6,
+		"REASON_TOO_MANY_LEASES": 7,
+		"REASON_KEY_NOT_FOUND":   8,
+		"REASON_KEY_LEASED":      9,
+		"REASON_QUOTA":           10,
+		"REASON_TOO_LARGE":       11,
+		"REASON_SEVERAL_SHARDS":  12,
+	}
+)
+
+func (x Reason) Enum() *Reason {
+	p := new(Reason)
+	*p = x
+	return p
+}
+
+func (x Reason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Reason) Descriptor() protoreflect.EnumDescriptor {
+	return file_kv_kvpb_kv_proto_enumTypes[6].Descriptor()
+}
+
+func (Reason) Type() protoreflect.EnumType {
+	return &file_kv_kvpb_kv_proto_enumTypes[6]
+}
+
+func (x Reason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Reason.Descriptor instead.
+func (Reason) EnumDescriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{6}
 }
 
 type ReplicaRole int32
@@ -361,11 +598,11 @@ func (x ReplicaRole) String() string {
 }
 
 func (ReplicaRole) Descriptor() protoreflect.EnumDescriptor {
-	return file_kv_kvpb_kv_proto_enumTypes[4].Descriptor()
+	return file_kv_kvpb_kv_proto_enumTypes[7].Descriptor()
 }
 
 func (ReplicaRole) Type() protoreflect.EnumType {
-	return &file_kv_kvpb_kv_proto_enumTypes[4]
+	return &file_kv_kvpb_kv_proto_enumTypes[7]
 }
 
 func (x ReplicaRole) Number() protoreflect.EnumNumber {
@@ -374,7 +611,59 @@ func (x ReplicaRole) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReplicaRole.Descriptor instead.
 func (ReplicaRole) EnumDescriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{4}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{7}
+}
+
+type KeyspaceStage int32
+
+const (
+	KeyspaceStage_STAGE_UNSPECIFIED KeyspaceStage = 0
+	KeyspaceStage_STAGE_LOADING     KeyspaceStage = 1 // only OP_LOAD writes; leases do not expire
+	KeyspaceStage_STAGE_OPEN        KeyspaceStage = 2
+	KeyspaceStage_STAGE_DROPPING    KeyspaceStage = 3 // sweeps empty it
+)
+
+// Enum value maps for KeyspaceStage.
+var (
+	KeyspaceStage_name = map[int32]string{
+		0: "STAGE_UNSPECIFIED",
+		1: "STAGE_LOADING",
+		2: "STAGE_OPEN",
+		3: "STAGE_DROPPING",
+	}
+	KeyspaceStage_value = map[string]int32{
+		"STAGE_UNSPECIFIED": 0,
+		"STAGE_LOADING":     1,
+		"STAGE_OPEN":        2,
+		"STAGE_DROPPING":    3,
+	}
+)
+
+func (x KeyspaceStage) Enum() *KeyspaceStage {
+	p := new(KeyspaceStage)
+	*p = x
+	return p
+}
+
+func (x KeyspaceStage) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KeyspaceStage) Descriptor() protoreflect.EnumDescriptor {
+	return file_kv_kvpb_kv_proto_enumTypes[8].Descriptor()
+}
+
+func (KeyspaceStage) Type() protoreflect.EnumType {
+	return &file_kv_kvpb_kv_proto_enumTypes[8]
+}
+
+func (x KeyspaceStage) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KeyspaceStage.Descriptor instead.
+func (KeyspaceStage) EnumDescriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{8}
 }
 
 // RequestID lets a shard recognise a write that it has already applied.
@@ -474,8 +763,10 @@ type Command struct {
 	Ordinals []uint32 `protobuf:"varint,6,rep,packed,name=ordinals,proto3" json:"ordinals,omitempty"`
 	// COMMAND_WRITE: STATUS_WRONG_SHARD unless the shard has this generation; 0 = any.
 	// So an attempt that comes late is not applied in a shard that has grown since.
-	Generation    uint64   `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
-	Attempt       *Attempt `protobuf:"bytes,8,opt,name=attempt,proto3" json:"attempt,omitempty"` // COMMAND_LOCK … COMMAND_UNLOCK
+	Generation uint64   `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
+	Attempt    *Attempt `protobuf:"bytes,8,opt,name=attempt,proto3" json:"attempt,omitempty"` // COMMAND_LOCK … COMMAND_UNLOCK
+	// Deleted keys do not count towards the limit of keys in the range of a condition. Entry format 3.
+	CountLive     bool `protobuf:"varint,12,opt,name=count_live,json=countLive,proto3" json:"count_live,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -564,6 +855,13 @@ func (x *Command) GetAttempt() *Attempt {
 		return x.Attempt
 	}
 	return nil
+}
+
+func (x *Command) GetCountLive() bool {
+	if x != nil {
+		return x.CountLive
+	}
+	return false
 }
 
 // Attempt is one attempt to commit a transaction over several shards. The commands, the
@@ -780,6 +1078,15 @@ type ShapeChange struct {
 	FrozenIndex   uint64           `protobuf:"varint,8,opt,name=frozen_index,json=frozenIndex,proto3" json:"frozen_index,omitempty"`        // index of the FREEZE entry in the right shard's log
 	ChildConfig   []byte           `protobuf:"bytes,9,opt,name=child_config,json=childConfig,proto3" json:"child_config,omitempty"`         // SPLIT: the child's Raft configuration, opaque to the state machine
 	PreparedIndex uint64           `protobuf:"varint,10,opt,name=prepared_index,json=preparedIndex,proto3" json:"prepared_index,omitempty"` // SPLIT: Result.index of the SPLIT_PREPARE that `right` was counted at
+	// KEYSPACE: what the descriptor is to hold. If it holds that already, the answer is STATUS_OK
+	// whatever the generation. Result.descriptor is the shard afterwards, also with STATUS_CONFLICT.
+	//
+	//	plain   -> loading, open  the range is exactly a prefix, with neither keys nor locks. Revision 1
+	//	loading -> open           lifts the revision (kv.RevisionFloor); every lease begins a full TTL
+	//	loading, open -> the same stage with other rules, or dropping. The name never changes
+	//	open    -> loading        only with recovered
+	//	dropping -> absent        once sweeps have emptied it
+	Keyspace      *Keyspace `protobuf:"bytes,11,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -884,6 +1191,13 @@ func (x *ShapeChange) GetPreparedIndex() uint64 {
 	return 0
 }
 
+func (x *ShapeChange) GetKeyspace() *Keyspace {
+	if x != nil {
+		return x.Keyspace
+	}
+	return nil
+}
+
 // Figures are exact counts over a range of keys.
 type Figures struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -945,8 +1259,11 @@ type SweepArgs struct {
 	RequestFloorMs    int64                  `protobuf:"varint,3,opt,name=request_floor_ms,json=requestFloorMs,proto3" json:"request_floor_ms,omitempty"`           // forget request ids issued before
 	MaxItems          uint32                 `protobuf:"varint,4,opt,name=max_items,json=maxItems,proto3" json:"max_items,omitempty"`                               // bound of the work; Result.more says "again"
 	Forget            []*Attempt             `protobuf:"bytes,5,rep,name=forget,proto3" json:"forget,omitempty"`                                                    // remove their decisions: no lock that they name is left. id and anchor
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Not empty: delete only those of these keys whose expiry is at or below expire_before_ms, and do
+	// nothing else. At most OpsMax. Needs entry format 3.
+	ExpireKeys    [][]byte `protobuf:"bytes,6,rep,name=expire_keys,json=expireKeys,proto3" json:"expire_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SweepArgs) Reset() {
@@ -1014,12 +1331,21 @@ func (x *SweepArgs) GetForget() []*Attempt {
 	return nil
 }
 
+func (x *SweepArgs) GetExpireKeys() [][]byte {
+	if x != nil {
+		return x.ExpireKeys
+	}
+	return nil
+}
+
 // Txn is guards and operations over keys of one shard, applied whole or not.
 type Txn struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Guards        []*Guard               `protobuf:"bytes,1,rep,name=guards,proto3" json:"guards,omitempty"`
-	Then          []*Op                  `protobuf:"bytes,2,rep,name=then,proto3" json:"then,omitempty"`           // all guards hold
-	Otherwise     []*Op                  `protobuf:"bytes,3,rep,name=otherwise,proto3" json:"otherwise,omitempty"` // some guard does not; empty = condition failed, as for a fence
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Guards    []*Guard               `protobuf:"bytes,1,rep,name=guards,proto3" json:"guards,omitempty"`
+	Then      []*Op                  `protobuf:"bytes,2,rep,name=then,proto3" json:"then,omitempty"`           // all guards hold
+	Otherwise []*Op                  `protobuf:"bytes,3,rep,name=otherwise,proto3" json:"otherwise,omitempty"` // some guard does not; empty = condition failed, as for a fence
+	// Not empty: refuse with REASON_NO_KEYSPACE unless the shard is the keyspace of this name.
+	Keyspace      string `protobuf:"bytes,4,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1075,15 +1401,24 @@ func (x *Txn) GetOtherwise() []*Op {
 	return nil
 }
 
+func (x *Txn) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
 type Guard struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Kind          GuardKind              `protobuf:"varint,2,opt,name=kind,proto3,enum=quorate.kv.GuardKind" json:"kind,omitempty"`
 	Versions      []uint64               `protobuf:"fixed64,3,rep,packed,name=versions,proto3" json:"versions,omitempty"`
 	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
-	Bound         int64                  `protobuf:"zigzag64,5,opt,name=bound,proto3" json:"bound,omitempty"`              // of GUARD_AT_LEAST and GUARD_AT_MOST
-	EndKey        []byte                 `protobuf:"bytes,6,opt,name=end_key,json=endKey,proto3" json:"end_key,omitempty"` // of GUARD_UNCHANGED
-	Fence         bool                   `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"`                // if it is false, the other branch is not applied either
+	Bound         int64                  `protobuf:"zigzag64,5,opt,name=bound,proto3" json:"bound,omitempty"`                                     // of GUARD_AT_LEAST, GUARD_AT_MOST and GUARD_COMPARE
+	EndKey        []byte                 `protobuf:"bytes,6,opt,name=end_key,json=endKey,proto3" json:"end_key,omitempty"`                        // of GUARD_UNCHANGED and GUARD_COMPARE
+	Fence         bool                   `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"`                                       // if it is false, the other branch is not applied either
+	Target        CompareTarget          `protobuf:"varint,8,opt,name=target,proto3,enum=quorate.kv.CompareTarget" json:"target,omitempty"`       // of GUARD_COMPARE
+	Relation      CompareRelation        `protobuf:"varint,9,opt,name=relation,proto3,enum=quorate.kv.CompareRelation" json:"relation,omitempty"` // of GUARD_COMPARE
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1167,16 +1502,44 @@ func (x *Guard) GetFence() bool {
 	return false
 }
 
+func (x *Guard) GetTarget() CompareTarget {
+	if x != nil {
+		return x.Target
+	}
+	return CompareTarget_TARGET_UNSPECIFIED
+}
+
+func (x *Guard) GetRelation() CompareRelation {
+	if x != nil {
+		return x.Relation
+	}
+	return CompareRelation_RELATION_UNSPECIFIED
+}
+
 type Op struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          OpKind                 `protobuf:"varint,1,opt,name=kind,proto3,enum=quorate.kv.OpKind" json:"kind,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	ContentType   string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	TtlMs         int64                  `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`   // OP_PUT, OP_ADD, OP_TOUCH: 0 = none; counted from the entry's now_ms
-	Delta         int64                  `protobuf:"zigzag64,6,opt,name=delta,proto3" json:"delta,omitempty"`              // OP_ADD
-	EndKey        []byte                 `protobuf:"bytes,7,opt,name=end_key,json=endKey,proto3" json:"end_key,omitempty"` // OP_DELETE_RANGE; empty = the shard's end
-	Limit         uint32                 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`                // OP_DELETE_RANGE; 0 = all: refuse the transaction if there are more than OpsMax
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Kind        OpKind                 `protobuf:"varint,1,opt,name=kind,proto3,enum=quorate.kv.OpKind" json:"kind,omitempty"`
+	Key         []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Value       []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	ContentType string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	TtlMs       int64                  `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`                // OP_PUT, OP_ADD, OP_TOUCH: 0 = none; counted from the entry's now_ms
+	Delta       int64                  `protobuf:"zigzag64,6,opt,name=delta,proto3" json:"delta,omitempty"`                           // OP_ADD
+	EndKey      []byte                 `protobuf:"bytes,7,opt,name=end_key,json=endKey,proto3" json:"end_key,omitempty"`              // OP_DELETE_RANGE; empty = the shard's end
+	Limit       uint32                 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`                             // OP_DELETE_RANGE; 0 = all, or refuse: up to OpsMax, in a keyspace RevisionKeysMax
+	KeepExpiry  bool                   `protobuf:"varint,9,opt,name=keep_expiry,json=keepExpiry,proto3" json:"keep_expiry,omitempty"` // OP_PUT, OP_ADD: ttl_ms counts only if the key is created. Needs entry format 3
+	// The following need a keyspace.
+	//
+	// OP_PUT, OP_ADD, OP_LOAD: attach the key to this lease; not with ttl_ms. With 0, a put detaches the
+	// key and an add leaves it attached. OP_GRANT, OP_RENEW, OP_REVOKE: the lease, not 0.
+	Lease     int64 `protobuf:"varint,10,opt,name=lease,proto3" json:"lease,omitempty"`
+	KeepValue bool  `protobuf:"varint,11,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"` // OP_PUT: keep value and content type. REASON_KEY_NOT_FOUND
+	KeepLease bool  `protobuf:"varint,12,opt,name=keep_lease,json=keepLease,proto3" json:"keep_lease,omitempty"` // OP_PUT: keep the lease, if there is one. REASON_KEY_NOT_FOUND
+	Txn       *Txn  `protobuf:"bytes,13,opt,name=txn,proto3" json:"txn,omitempty"`                               // OP_TXN
+	// OP_COMPACT, OP_READABLE. OP_LOAD: the source's revision, if known; opening lifts above it.
+	Revision int64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
+	// OP_REVOKE, if not 0: do nothing unless the lease exists and its deadline is at or below this time.
+	DueMs         int64   `protobuf:"varint,15,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	Loaded        *Loaded `protobuf:"bytes,16,opt,name=loaded,proto3" json:"loaded,omitempty"` // OP_LOAD
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1267,6 +1630,139 @@ func (x *Op) GetLimit() uint32 {
 	return 0
 }
 
+func (x *Op) GetKeepExpiry() bool {
+	if x != nil {
+		return x.KeepExpiry
+	}
+	return false
+}
+
+func (x *Op) GetLease() int64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *Op) GetKeepValue() bool {
+	if x != nil {
+		return x.KeepValue
+	}
+	return false
+}
+
+func (x *Op) GetKeepLease() bool {
+	if x != nil {
+		return x.KeepLease
+	}
+	return false
+}
+
+func (x *Op) GetTxn() *Txn {
+	if x != nil {
+		return x.Txn
+	}
+	return nil
+}
+
+func (x *Op) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Op) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
+func (x *Op) GetLoaded() *Loaded {
+	if x != nil {
+		return x.Loaded
+	}
+	return nil
+}
+
+// Loaded is what a key had in the keyspace that it is loaded from.
+type Loaded struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Revision       int64                  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`                                   // 1 to kv.RevisionMax
+	CreateRevision int64                  `protobuf:"varint,2,opt,name=create_revision,json=createRevision,proto3" json:"create_revision,omitempty"` // 1 to revision
+	Writes         int64                  `protobuf:"varint,3,opt,name=writes,proto3" json:"writes,omitempty"`                                       // at least 1
+	LeaseTtlMs     int64                  `protobuf:"varint,4,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`           // with Op.lease; counts if the lease is created
+	Deleted        bool                   `protobuf:"varint,5,opt,name=deleted,proto3" json:"deleted,omitempty"`                                     // remove the key instead; the other fields do not count
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Loaded) Reset() {
+	*x = Loaded{}
+	mi := &file_kv_kvpb_kv_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Loaded) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Loaded) ProtoMessage() {}
+
+func (x *Loaded) ProtoReflect() protoreflect.Message {
+	mi := &file_kv_kvpb_kv_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Loaded.ProtoReflect.Descriptor instead.
+func (*Loaded) Descriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Loaded) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Loaded) GetCreateRevision() int64 {
+	if x != nil {
+		return x.CreateRevision
+	}
+	return 0
+}
+
+func (x *Loaded) GetWrites() int64 {
+	if x != nil {
+		return x.Writes
+	}
+	return 0
+}
+
+func (x *Loaded) GetLeaseTtlMs() int64 {
+	if x != nil {
+		return x.LeaseTtlMs
+	}
+	return 0
+}
+
+func (x *Loaded) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
 // Result answers a Command.
 type Result struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1283,13 +1779,14 @@ type Result struct {
 	// LOCK: the keys as they are locked. DECIDE: the decision; absent = every lock of the
 	// attempt may be removed, and nothing is written. STATUS_LOCKED: a lock in the way.
 	Attempt       *Attempt `protobuf:"bytes,11,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Reason        Reason   `protobuf:"varint,12,opt,name=reason,proto3,enum=quorate.kv.Reason" json:"reason,omitempty"` // COMMAND_LOCK, COMMAND_DECIDE
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[10]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1301,7 +1798,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[10]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1314,7 +1811,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{10}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Result) GetStatus() Status {
@@ -1394,6 +1891,13 @@ func (x *Result) GetAttempt() *Attempt {
 	return nil
 }
 
+func (x *Result) GetReason() Reason {
+	if x != nil {
+		return x.Reason
+	}
+	return Reason_REASON_UNSPECIFIED
+}
+
 type TxnResult struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Status           Status                 `protobuf:"varint,1,opt,name=status,proto3,enum=quorate.kv.Status" json:"status,omitempty"`
@@ -1405,13 +1909,18 @@ type TxnResult struct {
 	CurrentVersion   uint64                 `protobuf:"fixed64,7,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`       // and that key's version, 0 = absent
 	CommittedVersion uint64                 `protobuf:"fixed64,8,opt,name=committed_version,json=committedVersion,proto3" json:"committed_version,omitempty"` // the shard's last version when this was applied
 	Replayed         bool                   `protobuf:"varint,9,opt,name=replayed,proto3" json:"replayed,omitempty"`                                          // of a part: a remembered result, not applied again
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	Reason           Reason                 `protobuf:"varint,10,opt,name=reason,proto3,enum=quorate.kv.Reason" json:"reason,omitempty"`
+	// In a keyspace, whatever the status: its revision after the transaction. Reads at committed_version
+	// see that state, and reads at committed_version - 1 the one before.
+	Revision      int64 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revised       bool  `protobuf:"varint,12,opt,name=revised,proto3" json:"revised,omitempty"` // the transaction made that revision: it put or deleted a key
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[11]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1932,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[11]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1945,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{11}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TxnResult) GetStatus() Status {
@@ -1502,6 +2011,27 @@ func (x *TxnResult) GetReplayed() bool {
 	return false
 }
 
+func (x *TxnResult) GetReason() Reason {
+	if x != nil {
+		return x.Reason
+	}
+	return Reason_REASON_UNSPECIFIED
+}
+
+func (x *TxnResult) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *TxnResult) GetRevised() bool {
+	if x != nil {
+		return x.Revised
+	}
+	return false
+}
+
 type OpResult struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Found           bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"` // the key existed before
@@ -1512,13 +2042,17 @@ type OpResult struct {
 	Item            *Item                  `protobuf:"bytes,6,opt,name=item,proto3" json:"item,omitempty"`                             // OP_GET
 	ExpiresMs       int64                  `protobuf:"varint,7,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // OP_PUT, OP_ADD, OP_TOUCH with a ttl
 	Resume          []byte                 `protobuf:"bytes,8,opt,name=resume,proto3" json:"resume,omitempty"`                         // OP_DELETE_RANGE: nothing is left in [key, resume); empty = to the end of all keys
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	Succeeded       bool                   `protobuf:"varint,9,opt,name=succeeded,proto3" json:"succeeded,omitempty"`                  // OP_TXN: its guards held
+	Ops             []*OpResult            `protobuf:"bytes,10,rep,name=ops,proto3" json:"ops,omitempty"`                              // OP_TXN: of the branch that ran
+	// OP_GRANT, OP_RENEW: as it is now. OP_REVOKE has found and deleted instead.
+	Lease         *Lease `protobuf:"bytes,11,opt,name=lease,proto3" json:"lease,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OpResult) Reset() {
 	*x = OpResult{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[12]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +2064,7 @@ func (x *OpResult) String() string {
 func (*OpResult) ProtoMessage() {}
 
 func (x *OpResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[12]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +2077,7 @@ func (x *OpResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpResult.ProtoReflect.Descriptor instead.
 func (*OpResult) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{12}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *OpResult) GetFound() bool {
@@ -1602,21 +2136,48 @@ func (x *OpResult) GetResume() []byte {
 	return nil
 }
 
+func (x *OpResult) GetSucceeded() bool {
+	if x != nil {
+		return x.Succeeded
+	}
+	return false
+}
+
+func (x *OpResult) GetOps() []*OpResult {
+	if x != nil {
+		return x.Ops
+	}
+	return nil
+}
+
+func (x *OpResult) GetLease() *Lease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
 // Item is one key at one version.
 type Item struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Version       uint64                 `protobuf:"fixed64,3,opt,name=version,proto3" json:"version,omitempty"`
-	ContentType   string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	ExpiresMs     int64                  `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // 0 = never
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Key         []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value       []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Version     uint64                 `protobuf:"fixed64,3,opt,name=version,proto3" json:"version,omitempty"`
+	ContentType string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	ExpiresMs   int64                  `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // 0 = never
+	// In a keyspace:
+	Revision       int64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"` // of the last put; in a change also of a deletion
+	CreateRevision int64 `protobuf:"varint,7,opt,name=create_revision,json=createRevision,proto3" json:"create_revision,omitempty"`
+	Writes         int64 `protobuf:"varint,8,opt,name=writes,proto3" json:"writes,omitempty"` // puts since it was created, from 1; etcd calls this the version
+	Lease          int64 `protobuf:"varint,9,opt,name=lease,proto3" json:"lease,omitempty"`   // 0 = none
+	LeaseTtlMs     int64 `protobuf:"varint,10,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[13]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1628,7 +2189,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[13]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1641,7 +2202,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{13}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Item) GetKey() []byte {
@@ -1679,6 +2240,126 @@ func (x *Item) GetExpiresMs() int64 {
 	return 0
 }
 
+func (x *Item) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Item) GetCreateRevision() int64 {
+	if x != nil {
+		return x.CreateRevision
+	}
+	return 0
+}
+
+func (x *Item) GetWrites() int64 {
+	if x != nil {
+		return x.Writes
+	}
+	return 0
+}
+
+func (x *Item) GetLease() int64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *Item) GetLeaseTtlMs() int64 {
+	if x != nil {
+		return x.LeaseTtlMs
+	}
+	return 0
+}
+
+// Lease is a time to live that keys of a keyspace share.
+type Lease struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	TtlMs         int64                  `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	DeadlineMs    int64                  `protobuf:"varint,3,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // by the shard's time. The lease lasts until it is revoked
+	KeyCount      int64                  `protobuf:"varint,4,opt,name=key_count,json=keyCount,proto3" json:"key_count,omitempty"`
+	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"` // of its keys, without their values
+	Keys          [][]byte               `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`    // with LeaseQuery.keys, ascending
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lease) Reset() {
+	*x = Lease{}
+	mi := &file_kv_kvpb_kv_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lease) ProtoMessage() {}
+
+func (x *Lease) ProtoReflect() protoreflect.Message {
+	mi := &file_kv_kvpb_kv_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lease.ProtoReflect.Descriptor instead.
+func (*Lease) Descriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Lease) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Lease) GetTtlMs() int64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *Lease) GetDeadlineMs() int64 {
+	if x != nil {
+		return x.DeadlineMs
+	}
+	return 0
+}
+
+func (x *Lease) GetKeyCount() int64 {
+	if x != nil {
+		return x.KeyCount
+	}
+	return 0
+}
+
+func (x *Lease) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Lease) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 // ReadRequest is answered from one consistent view of one replica.
 type ReadRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1691,15 +2372,23 @@ type ReadRequest struct {
 	// STATUS_LOCKED if a transaction may write a key that they see.
 	ThroughLocks bool `protobuf:"varint,6,opt,name=through_locks,json=throughLocks,proto3" json:"through_locks,omitempty"`
 	// Leave out what gets and scan find, and answer whether any of it has changed since a view.
-	ChangedSince  uint64 `protobuf:"fixed64,7,opt,name=changed_since,json=changedSince,proto3" json:"changed_since,omitempty"`
-	Tail          *Tail  `protobuf:"bytes,8,opt,name=tail,proto3" json:"tail,omitempty"`
+	ChangedSince uint64 `protobuf:"fixed64,7,opt,name=changed_since,json=changedSince,proto3" json:"changed_since,omitempty"`
+	Tail         *Tail  `protobuf:"bytes,8,opt,name=tail,proto3" json:"tail,omitempty"`
+	// Not empty: refuse unless the shard is the keyspace of this name (REASON_NO_KEYSPACE) and is open
+	// (REASON_NOT_OPEN).
+	Keyspace string `protobuf:"bytes,16,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	// Instead of at: read an open keyspace as of this revision. REASON_COMPACTED, REASON_FUTURE_REVISION.
+	// With nothing else to read, the answer's at translates the revision into a version.
+	AtRevision    int64       `protobuf:"varint,17,opt,name=at_revision,json=atRevision,proto3" json:"at_revision,omitempty"`
+	Count         *Count      `protobuf:"bytes,18,opt,name=count,proto3" json:"count,omitempty"`
+	Leases        *LeaseQuery `protobuf:"bytes,19,opt,name=leases,proto3" json:"leases,omitempty"` // always of the present
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[14]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +2400,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[14]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +2413,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{14}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReadRequest) GetGets() [][]byte {
@@ -1783,6 +2472,157 @@ func (x *ReadRequest) GetTail() *Tail {
 	return nil
 }
 
+func (x *ReadRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *ReadRequest) GetAtRevision() int64 {
+	if x != nil {
+		return x.AtRevision
+	}
+	return 0
+}
+
+func (x *ReadRequest) GetCount() *Count {
+	if x != nil {
+		return x.Count
+	}
+	return nil
+}
+
+func (x *ReadRequest) GetLeases() *LeaseQuery {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
+}
+
+// Count asks how many keys exist in [start, end), clipped to the shard's range. It ignores locks.
+type Count struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"` // empty = no end
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Count) Reset() {
+	*x = Count{}
+	mi := &file_kv_kvpb_kv_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Count) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Count) ProtoMessage() {}
+
+func (x *Count) ProtoReflect() protoreflect.Message {
+	mi := &file_kv_kvpb_kv_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Count.ProtoReflect.Descriptor instead.
+func (*Count) Descriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Count) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *Count) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+// LeaseQuery asks for one lease of a keyspace, or lists them in the order of their ids as unsigned
+// numbers.
+type LeaseQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`       // 0 = list. The answer has no lease if there is no such one
+	Keys          bool                   `protobuf:"varint,2,opt,name=keys,proto3" json:"keys,omitempty"`   // with id: also its keys
+	After         int64                  `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"` // list those after this id
+	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"` // 0 = all
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaseQuery) Reset() {
+	*x = LeaseQuery{}
+	mi := &file_kv_kvpb_kv_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaseQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaseQuery) ProtoMessage() {}
+
+func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_kv_kvpb_kv_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaseQuery.ProtoReflect.Descriptor instead.
+func (*LeaseQuery) Descriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *LeaseQuery) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *LeaseQuery) GetKeys() bool {
+	if x != nil {
+		return x.Keys
+	}
+	return false
+}
+
+func (x *LeaseQuery) GetAfter() int64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *LeaseQuery) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 // Tail asks for the changes of a range, ordered by version, then key.
 type Tail struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1791,14 +2631,15 @@ type Tail struct {
 	After         uint64                 `protobuf:"fixed64,3,opt,name=after,proto3" json:"after,omitempty"`                            // only changes above this version
 	LimitBytes    uint32                 `protobuf:"varint,4,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"` // keys and values; the changes of one version are never separated
 	KeysOnly      bool                   `protobuf:"varint,5,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
-	Touches       bool                   `protobuf:"varint,6,opt,name=touches,proto3" json:"touches,omitempty"` // also where only the expiry has changed
+	Touches       bool                   `protobuf:"varint,6,opt,name=touches,proto3" json:"touches,omitempty"`   // also where only the expiry has changed
+	Previous      bool                   `protobuf:"varint,7,opt,name=previous,proto3" json:"previous,omitempty"` // also Change.previous_item, as far as limit_bytes allows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Tail) Reset() {
 	*x = Tail{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[15]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1810,7 +2651,7 @@ func (x *Tail) String() string {
 func (*Tail) ProtoMessage() {}
 
 func (x *Tail) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[15]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1823,7 +2664,7 @@ func (x *Tail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tail.ProtoReflect.Descriptor instead.
 func (*Tail) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{15}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Tail) GetStart() []byte {
@@ -1868,6 +2709,13 @@ func (x *Tail) GetTouches() bool {
 	return false
 }
 
+func (x *Tail) GetPrevious() bool {
+	if x != nil {
+		return x.Previous
+	}
+	return false
+}
+
 // Change is what happened to one key at one version.
 type Change struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -1875,14 +2723,17 @@ type Change struct {
 	Deleted  bool                   `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	Previous uint64                 `protobuf:"fixed64,3,opt,name=previous,proto3" json:"previous,omitempty"` // the version that it replaced; 0 = the key did not exist
 	// The key still has the version previous, and expires at another time. The item has no value.
-	Touched       bool `protobuf:"varint,4,opt,name=touched,proto3" json:"touched,omitempty"`
+	Touched bool `protobuf:"varint,4,opt,name=touched,proto3" json:"touched,omitempty"`
+	// With Tail.previous: what it replaced. If previous is not 0 and this is absent, it did not fit: read
+	// the key at the change's version - 1.
+	PreviousItem  *Item `protobuf:"bytes,5,opt,name=previous_item,json=previousItem,proto3" json:"previous_item,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[16]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1894,7 +2745,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[16]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1907,7 +2758,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{16}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Change) GetItem() *Item {
@@ -1938,6 +2789,13 @@ func (x *Change) GetTouched() bool {
 	return false
 }
 
+func (x *Change) GetPreviousItem() *Item {
+	if x != nil {
+		return x.PreviousItem
+	}
+	return nil
+}
+
 type Scan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`                              // inclusive; clipped to the shard's range
@@ -1954,7 +2812,7 @@ type Scan struct {
 
 func (x *Scan) Reset() {
 	*x = Scan{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[17]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1966,7 +2824,7 @@ func (x *Scan) String() string {
 func (*Scan) ProtoMessage() {}
 
 func (x *Scan) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[17]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,7 +2837,7 @@ func (x *Scan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scan.ProtoReflect.Descriptor instead.
 func (*Scan) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{17}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Scan) GetStart() []byte {
@@ -2060,14 +2918,21 @@ type ReadResponse struct {
 	Changes      []*Change        `protobuf:"bytes,17,rep,name=changes,proto3" json:"changes,omitempty"`  // with tail
 	// With tail: no other change at or below this version will ever follow. STATUS_VERSION_TOO_OLD:
 	// the smallest Tail.after that can be answered.
-	Through       uint64 `protobuf:"fixed64,18,opt,name=through,proto3" json:"through,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Through  uint64          `protobuf:"fixed64,18,opt,name=through,proto3" json:"through,omitempty"`
+	Reason   Reason          `protobuf:"varint,24,opt,name=reason,proto3,enum=quorate.kv.Reason" json:"reason,omitempty"`
+	Keyspace *KeyspaceStatus `protobuf:"bytes,25,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // always, if the shard is a keyspace: its present, whatever was read
+	// With at_revision: the version that made the revision. A tail after at - 1 begins with its changes.
+	At              uint64   `protobuf:"fixed64,26,opt,name=at,proto3" json:"at,omitempty"`
+	Count           int64    `protobuf:"varint,27,opt,name=count,proto3" json:"count,omitempty"`
+	Leases          []*Lease `protobuf:"bytes,28,rep,name=leases,proto3" json:"leases,omitempty"`
+	ThroughRevision int64    `protobuf:"varint,29,opt,name=through_revision,json=throughRevision,proto3" json:"through_revision,omitempty"` // with tail, in a keyspace: through, as a revision
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[18]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2944,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[18]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2957,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{18}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReadResponse) GetStatus() Status {
@@ -2221,6 +3086,48 @@ func (x *ReadResponse) GetThrough() uint64 {
 	return 0
 }
 
+func (x *ReadResponse) GetReason() Reason {
+	if x != nil {
+		return x.Reason
+	}
+	return Reason_REASON_UNSPECIFIED
+}
+
+func (x *ReadResponse) GetKeyspace() *KeyspaceStatus {
+	if x != nil {
+		return x.Keyspace
+	}
+	return nil
+}
+
+func (x *ReadResponse) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *ReadResponse) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *ReadResponse) GetLeases() []*Lease {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
+}
+
+func (x *ReadResponse) GetThroughRevision() int64 {
+	if x != nil {
+		return x.ThroughRevision
+	}
+	return 0
+}
+
 type GetResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
@@ -2231,7 +3138,7 @@ type GetResult struct {
 
 func (x *GetResult) Reset() {
 	*x = GetResult{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[19]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2243,7 +3150,7 @@ func (x *GetResult) String() string {
 func (*GetResult) ProtoMessage() {}
 
 func (x *GetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[19]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2256,7 +3163,7 @@ func (x *GetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResult.ProtoReflect.Descriptor instead.
 func (*GetResult) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{19}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetResult) GetFound() bool {
@@ -2284,7 +3191,7 @@ type ReplicaDescriptor struct {
 
 func (x *ReplicaDescriptor) Reset() {
 	*x = ReplicaDescriptor{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[20]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +3203,7 @@ func (x *ReplicaDescriptor) String() string {
 func (*ReplicaDescriptor) ProtoMessage() {}
 
 func (x *ReplicaDescriptor) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[20]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +3216,7 @@ func (x *ReplicaDescriptor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDescriptor.ProtoReflect.Descriptor instead.
 func (*ReplicaDescriptor) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{20}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReplicaDescriptor) GetNode() uint64 {
@@ -2342,13 +3249,14 @@ type ShardDescriptor struct {
 	Start         []byte                 `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"` // inclusive; empty = the least key
 	End           []byte                 `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`     // exclusive; empty = no end
 	Replicas      []*ReplicaDescriptor   `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Keyspace      *Keyspace              `protobuf:"bytes,6,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // absent = a plain shard. The prefix is start
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardDescriptor) Reset() {
 	*x = ShardDescriptor{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[21]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +3268,7 @@ func (x *ShardDescriptor) String() string {
 func (*ShardDescriptor) ProtoMessage() {}
 
 func (x *ShardDescriptor) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[21]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +3281,7 @@ func (x *ShardDescriptor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardDescriptor.ProtoReflect.Descriptor instead.
 func (*ShardDescriptor) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{21}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ShardDescriptor) GetShard() uint64 {
@@ -2411,6 +3319,193 @@ func (x *ShardDescriptor) GetReplicas() []*ReplicaDescriptor {
 	return nil
 }
 
+func (x *ShardDescriptor) GetKeyspace() *Keyspace {
+	if x != nil {
+		return x.Keyspace
+	}
+	return nil
+}
+
+// Keyspace is the rules of a shard that counts revisions and keeps leases
+// (docs/internals/keyspaces.md).
+type Keyspace struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Stage        KeyspaceStage          `protobuf:"varint,2,opt,name=stage,proto3,enum=quorate.kv.KeyspaceStage" json:"stage,omitempty"`
+	QuotaBytes   int64                  `protobuf:"varint,3,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`         // of live keys, with their prefix, and values; 1 to kv.QuotaBytesMax
+	DefaultTtlMs int64                  `protobuf:"varint,4,opt,name=default_ttl_ms,json=defaultTtlMs,proto3" json:"default_ttl_ms,omitempty"` // of a key that is put with neither a TTL nor a lease; 0 = none
+	HistoryMs    int64                  `protobuf:"varint,5,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`            // counts where it is longer than the cluster's
+	// It is loading because it was recovered. Nothing is to be loaded, and the sweeper opens it.
+	Recovered     bool `protobuf:"varint,6,opt,name=recovered,proto3" json:"recovered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Keyspace) Reset() {
+	*x = Keyspace{}
+	mi := &file_kv_kvpb_kv_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Keyspace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Keyspace) ProtoMessage() {}
+
+func (x *Keyspace) ProtoReflect() protoreflect.Message {
+	mi := &file_kv_kvpb_kv_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
+func (*Keyspace) Descriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Keyspace) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Keyspace) GetStage() KeyspaceStage {
+	if x != nil {
+		return x.Stage
+	}
+	return KeyspaceStage_STAGE_UNSPECIFIED
+}
+
+func (x *Keyspace) GetQuotaBytes() int64 {
+	if x != nil {
+		return x.QuotaBytes
+	}
+	return 0
+}
+
+func (x *Keyspace) GetDefaultTtlMs() int64 {
+	if x != nil {
+		return x.DefaultTtlMs
+	}
+	return 0
+}
+
+func (x *Keyspace) GetHistoryMs() int64 {
+	if x != nil {
+		return x.HistoryMs
+	}
+	return 0
+}
+
+func (x *Keyspace) GetRecovered() bool {
+	if x != nil {
+		return x.Recovered
+	}
+	return false
+}
+
+// KeyspaceStatus is the figures of a keyspace. They are exact.
+type KeyspaceStatus struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Stage             KeyspaceStage          `protobuf:"varint,1,opt,name=stage,proto3,enum=quorate.kv.KeyspaceStage" json:"stage,omitempty"`
+	Revision          int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	CompactedRevision int64                  `protobuf:"varint,3,opt,name=compacted_revision,json=compactedRevision,proto3" json:"compacted_revision,omitempty"` // the least one that can be read; 0 = nothing was compacted
+	Keys              int64                  `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`
+	LiveBytes         int64                  `protobuf:"varint,5,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`             // what the quota counts
+	RetainedBytes     int64                  `protobuf:"varint,6,opt,name=retained_bytes,json=retainedBytes,proto3" json:"retained_bytes,omitempty"` // live_bytes and history
+	Leases            int64                  `protobuf:"varint,7,opt,name=leases,proto3" json:"leases,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *KeyspaceStatus) Reset() {
+	*x = KeyspaceStatus{}
+	mi := &file_kv_kvpb_kv_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyspaceStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyspaceStatus) ProtoMessage() {}
+
+func (x *KeyspaceStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_kv_kvpb_kv_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyspaceStatus.ProtoReflect.Descriptor instead.
+func (*KeyspaceStatus) Descriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *KeyspaceStatus) GetStage() KeyspaceStage {
+	if x != nil {
+		return x.Stage
+	}
+	return KeyspaceStage_STAGE_UNSPECIFIED
+}
+
+func (x *KeyspaceStatus) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *KeyspaceStatus) GetCompactedRevision() int64 {
+	if x != nil {
+		return x.CompactedRevision
+	}
+	return 0
+}
+
+func (x *KeyspaceStatus) GetKeys() int64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *KeyspaceStatus) GetLiveBytes() int64 {
+	if x != nil {
+		return x.LiveBytes
+	}
+	return 0
+}
+
+func (x *KeyspaceStatus) GetRetainedBytes() int64 {
+	if x != nil {
+		return x.RetainedBytes
+	}
+	return 0
+}
+
+func (x *KeyspaceStatus) GetLeases() int64 {
+	if x != nil {
+		return x.Leases
+	}
+	return 0
+}
+
 // LogEntry is the data of one Raft log entry: commands that were proposed
 // together. No commands = the first entry of a leader's term (protocols.md rule 6: a term starts with our own entry).
 type LogEntry struct {
@@ -2427,7 +3522,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[22]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +3534,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[22]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +3547,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{22}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LogEntry) GetFormat() uint32 {
@@ -2507,7 +3602,7 @@ type LogCommand struct {
 
 func (x *LogCommand) Reset() {
 	*x = LogCommand{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[23]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2519,7 +3614,7 @@ func (x *LogCommand) String() string {
 func (*LogCommand) ProtoMessage() {}
 
 func (x *LogCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[23]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2532,7 +3627,7 @@ func (x *LogCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogCommand.ProtoReflect.Descriptor instead.
 func (*LogCommand) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{23}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LogCommand) GetData() []byte {
@@ -2558,13 +3653,14 @@ type WireError struct {
 	Shard         uint64                 `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`
 	Leader        uint64                 `protobuf:"fixed64,5,opt,name=leader,proto3" json:"leader,omitempty"`
 	Version       uint64                 `protobuf:"fixed64,6,opt,name=version,proto3" json:"version,omitempty"`
+	Reason        Reason                 `protobuf:"varint,7,opt,name=reason,proto3,enum=quorate.kv.Reason" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WireError) Reset() {
 	*x = WireError{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[24]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +3672,7 @@ func (x *WireError) String() string {
 func (*WireError) ProtoMessage() {}
 
 func (x *WireError) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[24]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +3685,7 @@ func (x *WireError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireError.ProtoReflect.Descriptor instead.
 func (*WireError) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{24}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WireError) GetCode() string {
@@ -2634,6 +3730,13 @@ func (x *WireError) GetVersion() uint64 {
 	return 0
 }
 
+func (x *WireError) GetReason() Reason {
+	if x != nil {
+		return x.Reason
+	}
+	return Reason_REASON_UNSPECIFIED
+}
+
 var File_kv_kvpb_kv_proto protoreflect.FileDescriptor
 
 const file_kv_kvpb_kv_proto_rawDesc = "" +
@@ -2645,7 +3748,7 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x02lo\x18\x02 \x01(\x06R\x02lo\x12\x1b\n" +
 	"\tissued_ms\x18\x03 \x01(\x03R\bissuedMs\x12 \n" +
 	"\vfingerprint\x18\x04 \x01(\x06R\vfingerprint\x12\x14\n" +
-	"\x05waits\x18\x05 \x01(\bR\x05waits\"\xd3\x02\n" +
+	"\x05waits\x18\x05 \x01(\bR\x05waits\"\xf2\x02\n" +
 	"\aCommand\x12+\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x17.quorate.kv.CommandKindR\x04kind\x12/\n" +
 	"\arequest\x18\x02 \x01(\v2\x15.quorate.kv.RequestIDR\arequest\x12#\n" +
@@ -2656,7 +3759,9 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\a \x01(\x04R\n" +
 	"generation\x12-\n" +
-	"\aattempt\x18\b \x01(\v2\x13.quorate.kv.AttemptR\aattempt\"\xaf\x01\n" +
+	"\aattempt\x18\b \x01(\v2\x13.quorate.kv.AttemptR\aattempt\x12\x1d\n" +
+	"\n" +
+	"count_live\x18\f \x01(\bR\tcountLive\"\xaf\x01\n" +
 	"\aAttempt\x12%\n" +
 	"\x02id\x18\x01 \x01(\v2\x15.quorate.kv.RequestIDR\x02id\x12\x16\n" +
 	"\x06anchor\x18\x02 \x01(\fR\x06anchor\x12 \n" +
@@ -2672,7 +3777,7 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\aend_key\x18\x06 \x01(\fR\x06endKey\x12\x10\n" +
 	"\x03all\x18\a \x01(\bR\x03all\x12\x18\n" +
 	"\achanged\x18\b \x01(\x06R\achanged\x12\x18\n" +
-	"\ahorizon\x18\t \x01(\x06R\ahorizon\"\xff\x02\n" +
+	"\ahorizon\x18\t \x01(\x06R\ahorizon\"\xb1\x03\n" +
 	"\vShapeChange\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -2686,20 +3791,24 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\ffrozen_index\x18\b \x01(\x04R\vfrozenIndex\x12!\n" +
 	"\fchild_config\x18\t \x01(\fR\vchildConfig\x12%\n" +
 	"\x0eprepared_index\x18\n" +
-	" \x01(\x04R\rpreparedIndex\"3\n" +
+	" \x01(\x04R\rpreparedIndex\x120\n" +
+	"\bkeyspace\x18\v \x01(\v2\x14.quorate.kv.KeyspaceR\bkeyspace\"3\n" +
 	"\aFigures\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x03R\x04keys\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xd9\x01\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xfa\x01\n" +
 	"\tSweepArgs\x12(\n" +
 	"\x10expire_before_ms\x18\x01 \x01(\x03R\x0eexpireBeforeMs\x12.\n" +
 	"\x13retain_from_version\x18\x02 \x01(\x06R\x11retainFromVersion\x12(\n" +
 	"\x10request_floor_ms\x18\x03 \x01(\x03R\x0erequestFloorMs\x12\x1b\n" +
 	"\tmax_items\x18\x04 \x01(\rR\bmaxItems\x12+\n" +
-	"\x06forget\x18\x05 \x03(\v2\x13.quorate.kv.AttemptR\x06forget\"\x82\x01\n" +
+	"\x06forget\x18\x05 \x03(\v2\x13.quorate.kv.AttemptR\x06forget\x12\x1f\n" +
+	"\vexpire_keys\x18\x06 \x03(\fR\n" +
+	"expireKeys\"\x9e\x01\n" +
 	"\x03Txn\x12)\n" +
 	"\x06guards\x18\x01 \x03(\v2\x11.quorate.kv.GuardR\x06guards\x12\"\n" +
 	"\x04then\x18\x02 \x03(\v2\x0e.quorate.kv.OpR\x04then\x12,\n" +
-	"\totherwise\x18\x03 \x03(\v2\x0e.quorate.kv.OpR\totherwise\"\xbb\x01\n" +
+	"\totherwise\x18\x03 \x03(\v2\x0e.quorate.kv.OpR\totherwise\x12\x1a\n" +
+	"\bkeyspace\x18\x04 \x01(\tR\bkeyspace\"\xa7\x02\n" +
 	"\x05Guard\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.quorate.kv.GuardKindR\x04kind\x12\x1a\n" +
@@ -2707,7 +3816,9 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x14\n" +
 	"\x05bound\x18\x05 \x01(\x12R\x05bound\x12\x17\n" +
 	"\aend_key\x18\x06 \x01(\fR\x06endKey\x12\x14\n" +
-	"\x05fence\x18\a \x01(\bR\x05fence\"\xd3\x01\n" +
+	"\x05fence\x18\a \x01(\bR\x05fence\x121\n" +
+	"\x06target\x18\b \x01(\x0e2\x19.quorate.kv.CompareTargetR\x06target\x127\n" +
+	"\brelation\x18\t \x01(\x0e2\x1b.quorate.kv.CompareRelationR\brelation\"\xca\x03\n" +
 	"\x02Op\x12&\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x12.quorate.kv.OpKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -2716,7 +3827,26 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x05 \x01(\x03R\x05ttlMs\x12\x14\n" +
 	"\x05delta\x18\x06 \x01(\x12R\x05delta\x12\x17\n" +
 	"\aend_key\x18\a \x01(\fR\x06endKey\x12\x14\n" +
-	"\x05limit\x18\b \x01(\rR\x05limit\"\x93\x03\n" +
+	"\x05limit\x18\b \x01(\rR\x05limit\x12\x1f\n" +
+	"\vkeep_expiry\x18\t \x01(\bR\n" +
+	"keepExpiry\x12\x14\n" +
+	"\x05lease\x18\n" +
+	" \x01(\x03R\x05lease\x12\x1d\n" +
+	"\n" +
+	"keep_value\x18\v \x01(\bR\tkeepValue\x12\x1d\n" +
+	"\n" +
+	"keep_lease\x18\f \x01(\bR\tkeepLease\x12!\n" +
+	"\x03txn\x18\r \x01(\v2\x0f.quorate.kv.TxnR\x03txn\x12\x1a\n" +
+	"\brevision\x18\x0e \x01(\x03R\brevision\x12\x15\n" +
+	"\x06due_ms\x18\x0f \x01(\x03R\x05dueMs\x12*\n" +
+	"\x06loaded\x18\x10 \x01(\v2\x12.quorate.kv.LoadedR\x06loaded\"\xa1\x01\n" +
+	"\x06Loaded\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\x12'\n" +
+	"\x0fcreate_revision\x18\x02 \x01(\x03R\x0ecreateRevision\x12\x16\n" +
+	"\x06writes\x18\x03 \x01(\x03R\x06writes\x12 \n" +
+	"\flease_ttl_ms\x18\x04 \x01(\x03R\n" +
+	"leaseTtlMs\x12\x18\n" +
+	"\adeleted\x18\x05 \x01(\bR\adeleted\"\xbf\x03\n" +
 	"\x06Result\x12*\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x12.quorate.kv.StatusR\x06status\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12)\n" +
@@ -2731,7 +3861,8 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\bordinals\x18\t \x03(\rR\bordinals\x12\x15\n" +
 	"\x06now_ms\x18\n" +
 	" \x01(\x03R\x05nowMs\x12-\n" +
-	"\aattempt\x18\v \x01(\v2\x13.quorate.kv.AttemptR\aattempt\"\xc4\x02\n" +
+	"\aattempt\x18\v \x01(\v2\x13.quorate.kv.AttemptR\aattempt\x12*\n" +
+	"\x06reason\x18\f \x01(\x0e2\x12.quorate.kv.ReasonR\x06reason\"\xa6\x03\n" +
 	"\tTxnResult\x12*\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x12.quorate.kv.StatusR\x06status\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1c\n" +
@@ -2741,7 +3872,11 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\ffailed_guard\x18\x06 \x01(\rR\vfailedGuard\x12'\n" +
 	"\x0fcurrent_version\x18\a \x01(\x06R\x0ecurrentVersion\x12+\n" +
 	"\x11committed_version\x18\b \x01(\x06R\x10committedVersion\x12\x1a\n" +
-	"\breplayed\x18\t \x01(\bR\breplayed\"\xee\x01\n" +
+	"\breplayed\x18\t \x01(\bR\breplayed\x12*\n" +
+	"\x06reason\x18\n" +
+	" \x01(\x0e2\x12.quorate.kv.ReasonR\x06reason\x12\x1a\n" +
+	"\brevision\x18\v \x01(\x03R\brevision\x12\x18\n" +
+	"\arevised\x18\f \x01(\bR\arevised\"\xdd\x02\n" +
 	"\bOpResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12)\n" +
 	"\x10previous_version\x18\x02 \x01(\x06R\x0fpreviousVersion\x12\x18\n" +
@@ -2751,14 +3886,33 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x04item\x18\x06 \x01(\v2\x10.quorate.kv.ItemR\x04item\x12\x1d\n" +
 	"\n" +
 	"expires_ms\x18\a \x01(\x03R\texpiresMs\x12\x16\n" +
-	"\x06resume\x18\b \x01(\fR\x06resume\"\x8a\x01\n" +
+	"\x06resume\x18\b \x01(\fR\x06resume\x12\x1c\n" +
+	"\tsucceeded\x18\t \x01(\bR\tsucceeded\x12&\n" +
+	"\x03ops\x18\n" +
+	" \x03(\v2\x14.quorate.kv.OpResultR\x03ops\x12'\n" +
+	"\x05lease\x18\v \x01(\v2\x11.quorate.kv.LeaseR\x05lease\"\x9f\x02\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x06R\aversion\x12!\n" +
 	"\fcontent_type\x18\x04 \x01(\tR\vcontentType\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\"\x80\x02\n" +
+	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\x12\x1a\n" +
+	"\brevision\x18\x06 \x01(\x03R\brevision\x12'\n" +
+	"\x0fcreate_revision\x18\a \x01(\x03R\x0ecreateRevision\x12\x16\n" +
+	"\x06writes\x18\b \x01(\x03R\x06writes\x12\x14\n" +
+	"\x05lease\x18\t \x01(\x03R\x05lease\x12 \n" +
+	"\flease_ttl_ms\x18\n" +
+	" \x01(\x03R\n" +
+	"leaseTtlMs\"\x96\x01\n" +
+	"\x05Lease\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x15\n" +
+	"\x06ttl_ms\x18\x02 \x01(\x03R\x05ttlMs\x12\x1f\n" +
+	"\vdeadline_ms\x18\x03 \x01(\x03R\n" +
+	"deadlineMs\x12\x1b\n" +
+	"\tkey_count\x18\x04 \x01(\x03R\bkeyCount\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12\x12\n" +
+	"\x04keys\x18\x06 \x03(\fR\x04keys\"\x96\x03\n" +
 	"\vReadRequest\x12\x12\n" +
 	"\x04gets\x18\x01 \x03(\fR\x04gets\x12$\n" +
 	"\x04scan\x18\x02 \x01(\v2\x10.quorate.kv.ScanR\x04scan\x12\x0e\n" +
@@ -2768,7 +3922,21 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x06digest\x18\x05 \x01(\bR\x06digest\x12#\n" +
 	"\rthrough_locks\x18\x06 \x01(\bR\fthroughLocks\x12#\n" +
 	"\rchanged_since\x18\a \x01(\x06R\fchangedSince\x12$\n" +
-	"\x04tail\x18\b \x01(\v2\x10.quorate.kv.TailR\x04tail\"\x9c\x01\n" +
+	"\x04tail\x18\b \x01(\v2\x10.quorate.kv.TailR\x04tail\x12\x1a\n" +
+	"\bkeyspace\x18\x10 \x01(\tR\bkeyspace\x12\x1f\n" +
+	"\vat_revision\x18\x11 \x01(\x03R\n" +
+	"atRevision\x12'\n" +
+	"\x05count\x18\x12 \x01(\v2\x11.quorate.kv.CountR\x05count\x12.\n" +
+	"\x06leases\x18\x13 \x01(\v2\x16.quorate.kv.LeaseQueryR\x06leases\"/\n" +
+	"\x05Count\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\\\n" +
+	"\n" +
+	"LeaseQuery\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x12\n" +
+	"\x04keys\x18\x02 \x01(\bR\x04keys\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\x03R\x05after\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\"\xb8\x01\n" +
 	"\x04Tail\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -2776,12 +3944,14 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\vlimit_bytes\x18\x04 \x01(\rR\n" +
 	"limitBytes\x12\x1b\n" +
 	"\tkeys_only\x18\x05 \x01(\bR\bkeysOnly\x12\x18\n" +
-	"\atouches\x18\x06 \x01(\bR\atouches\"~\n" +
+	"\atouches\x18\x06 \x01(\bR\atouches\x12\x1a\n" +
+	"\bprevious\x18\a \x01(\bR\bprevious\"\xb5\x01\n" +
 	"\x06Change\x12$\n" +
 	"\x04item\x18\x01 \x01(\v2\x10.quorate.kv.ItemR\x04item\x12\x18\n" +
 	"\adeleted\x18\x02 \x01(\bR\adeleted\x12\x1a\n" +
 	"\bprevious\x18\x03 \x01(\x06R\bprevious\x12\x18\n" +
-	"\atouched\x18\x04 \x01(\bR\atouched\"\xd9\x01\n" +
+	"\atouched\x18\x04 \x01(\bR\atouched\x125\n" +
+	"\rprevious_item\x18\x05 \x01(\v2\x10.quorate.kv.ItemR\fpreviousItem\"\xd9\x01\n" +
 	"\x04Scan\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x18\n" +
@@ -2792,7 +3962,7 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12\x1c\n" +
 	"\tdelimiter\x18\a \x01(\fR\tdelimiter\x12\x1d\n" +
 	"\n" +
-	"prefix_len\x18\b \x01(\rR\tprefixLen\"\x88\x05\n" +
+	"prefix_len\x18\b \x01(\rR\tprefixLen\"\xe8\x06\n" +
 	"\fReadResponse\x12*\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x12.quorate.kv.StatusR\x06status\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12)\n" +
@@ -2814,14 +3984,20 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x04view\x18\x0f \x01(\x06R\x04view\x12\x18\n" +
 	"\achanged\x18\x10 \x01(\bR\achanged\x12,\n" +
 	"\achanges\x18\x11 \x03(\v2\x12.quorate.kv.ChangeR\achanges\x12\x18\n" +
-	"\athrough\x18\x12 \x01(\x06R\athrough\"G\n" +
+	"\athrough\x18\x12 \x01(\x06R\athrough\x12*\n" +
+	"\x06reason\x18\x18 \x01(\x0e2\x12.quorate.kv.ReasonR\x06reason\x126\n" +
+	"\bkeyspace\x18\x19 \x01(\v2\x1a.quorate.kv.KeyspaceStatusR\bkeyspace\x12\x0e\n" +
+	"\x02at\x18\x1a \x01(\x06R\x02at\x12\x14\n" +
+	"\x05count\x18\x1b \x01(\x03R\x05count\x12)\n" +
+	"\x06leases\x18\x1c \x03(\v2\x11.quorate.kv.LeaseR\x06leases\x12)\n" +
+	"\x10through_revision\x18\x1d \x01(\x03R\x0fthroughRevision\"G\n" +
 	"\tGetResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12$\n" +
 	"\x04item\x18\x02 \x01(\v2\x10.quorate.kv.ItemR\x04item\"v\n" +
 	"\x11ReplicaDescriptor\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12+\n" +
-	"\x04role\x18\x03 \x01(\x0e2\x17.quorate.kv.ReplicaRoleR\x04role\"\xaa\x01\n" +
+	"\x04role\x18\x03 \x01(\x0e2\x17.quorate.kv.ReplicaRoleR\x04role\"\xdc\x01\n" +
 	"\x0fShardDescriptor\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -2829,7 +4005,26 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"generation\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\fR\x03end\x129\n" +
-	"\breplicas\x18\x05 \x03(\v2\x1d.quorate.kv.ReplicaDescriptorR\breplicas\"\xb5\x01\n" +
+	"\breplicas\x18\x05 \x03(\v2\x1d.quorate.kv.ReplicaDescriptorR\breplicas\x120\n" +
+	"\bkeyspace\x18\x06 \x01(\v2\x14.quorate.kv.KeyspaceR\bkeyspace\"\xd3\x01\n" +
+	"\bKeyspace\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
+	"\x05stage\x18\x02 \x01(\x0e2\x19.quorate.kv.KeyspaceStageR\x05stage\x12\x1f\n" +
+	"\vquota_bytes\x18\x03 \x01(\x03R\n" +
+	"quotaBytes\x12$\n" +
+	"\x0edefault_ttl_ms\x18\x04 \x01(\x03R\fdefaultTtlMs\x12\x1d\n" +
+	"\n" +
+	"history_ms\x18\x05 \x01(\x03R\thistoryMs\x12\x1c\n" +
+	"\trecovered\x18\x06 \x01(\bR\trecovered\"\xfe\x01\n" +
+	"\x0eKeyspaceStatus\x12/\n" +
+	"\x05stage\x18\x01 \x01(\x0e2\x19.quorate.kv.KeyspaceStageR\x05stage\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\x12-\n" +
+	"\x12compacted_revision\x18\x03 \x01(\x03R\x11compactedRevision\x12\x12\n" +
+	"\x04keys\x18\x04 \x01(\x03R\x04keys\x12\x1d\n" +
+	"\n" +
+	"live_bytes\x18\x05 \x01(\x03R\tliveBytes\x12%\n" +
+	"\x0eretained_bytes\x18\x06 \x01(\x03R\rretainedBytes\x12\x16\n" +
+	"\x06leases\x18\a \x01(\x03R\x06leases\"\xb5\x01\n" +
 	"\bLogEntry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +
@@ -2840,14 +4035,15 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"LogCommand\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x1a\n" +
-	"\bversions\x18\x02 \x01(\rR\bversions\"\x99\x01\n" +
+	"\bversions\x18\x02 \x01(\rR\bversions\"\xc5\x01\n" +
 	"\tWireError\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x14\n" +
 	"\x05shard\x18\x04 \x01(\x04R\x05shard\x12\x16\n" +
 	"\x06leader\x18\x05 \x01(\x06R\x06leader\x12\x18\n" +
-	"\aversion\x18\x06 \x01(\x06R\aversion*\x8d\x02\n" +
+	"\aversion\x18\x06 \x01(\x06R\aversion\x12*\n" +
+	"\x06reason\x18\a \x01(\x0e2\x12.quorate.kv.ReasonR\x06reason*\xa3\x02\n" +
 	"\vCommandKind\x12\x17\n" +
 	"\x13COMMAND_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rCOMMAND_WRITE\x10\x01\x12\x11\n" +
@@ -2861,7 +4057,8 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\fCOMMAND_LOCK\x10\t\x12\x12\n" +
 	"\x0eCOMMAND_DECIDE\x10\n" +
 	"\x12\x12\n" +
-	"\x0eCOMMAND_UNLOCK\x10\v*\xc2\x01\n" +
+	"\x0eCOMMAND_UNLOCK\x10\v\x12\x14\n" +
+	"\x10COMMAND_KEYSPACE\x10\f*\xd5\x01\n" +
 	"\tGuardKind\x12\x15\n" +
 	"\x11GUARD_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fGUARD_EXISTS\x10\x01\x12\x10\n" +
@@ -2871,7 +4068,21 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x0eGUARD_VALUE_EQ\x10\x05\x12\x12\n" +
 	"\x0eGUARD_AT_LEAST\x10\x06\x12\x11\n" +
 	"\rGUARD_AT_MOST\x10\a\x12\x13\n" +
-	"\x0fGUARD_UNCHANGED\x10\b*r\n" +
+	"\x0fGUARD_UNCHANGED\x10\b\x12\x11\n" +
+	"\rGUARD_COMPARE\x10\t*\x8f\x01\n" +
+	"\rCompareTarget\x12\x16\n" +
+	"\x12TARGET_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fTARGET_VALUE\x10\x01\x12\x11\n" +
+	"\rTARGET_WRITES\x10\x02\x12\x1a\n" +
+	"\x16TARGET_CREATE_REVISION\x10\x03\x12\x13\n" +
+	"\x0fTARGET_REVISION\x10\x04\x12\x10\n" +
+	"\fTARGET_LEASE\x10\x05*\x80\x01\n" +
+	"\x0fCompareRelation\x12\x18\n" +
+	"\x14RELATION_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eRELATION_EQUAL\x10\x01\x12\x16\n" +
+	"\x12RELATION_NOT_EQUAL\x10\x02\x12\x11\n" +
+	"\rRELATION_LESS\x10\x03\x12\x14\n" +
+	"\x10RELATION_GREATER\x10\x04*\xd7\x01\n" +
 	"\x06OpKind\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -2882,7 +4093,17 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"\x06OP_GET\x10\x04\x12\x13\n" +
 	"\x0fOP_DELETE_RANGE\x10\x05\x12\f\n" +
-	"\bOP_TOUCH\x10\x06*\x82\x03\n" +
+	"\bOP_TOUCH\x10\x06\x12\n" +
+	"\n" +
+	"\x06OP_TXN\x10\a\x12\f\n" +
+	"\bOP_GRANT\x10\b\x12\f\n" +
+	"\bOP_RENEW\x10\t\x12\r\n" +
+	"\tOP_REVOKE\x10\n" +
+	"\x12\x0e\n" +
+	"\n" +
+	"OP_COMPACT\x10\v\x12\x0f\n" +
+	"\vOP_READABLE\x10\f\x12\v\n" +
+	"\aOP_LOAD\x10\r*\x82\x03\n" +
 	"\x06Status\x12\x16\n" +
 	"\x12STATUS_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tSTATUS_OK\x10\x01\x12\x1b\n" +
@@ -2900,12 +4121,33 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\rSTATUS_FROZEN\x10\f\x12\x1b\n" +
 	"\x17STATUS_REQUEST_MISDATED\x10\r\x12\x11\n" +
 	"\rSTATUS_LOCKED\x10\x0e\x12\x18\n" +
-	"\x14STATUS_ATTEMPT_ENDED\x10\x0f*F\n" +
+	"\x14STATUS_ATTEMPT_ENDED\x10\x0f*\xc4\x02\n" +
+	"\x06Reason\x12\x16\n" +
+	"\x12REASON_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12REASON_NO_KEYSPACE\x10\x01\x12\x13\n" +
+	"\x0fREASON_NOT_OPEN\x10\x02\x12\x14\n" +
+	"\x10REASON_COMPACTED\x10\x03\x12\x1a\n" +
+	"\x16REASON_FUTURE_REVISION\x10\x04\x12\x1a\n" +
+	"\x16REASON_LEASE_NOT_FOUND\x10\x05\x12\x17\n" +
+	"\x13REASON_LEASE_EXISTS\x10\x06\x12\x1a\n" +
+	"\x16REASON_TOO_MANY_LEASES\x10\a\x12\x18\n" +
+	"\x14REASON_KEY_NOT_FOUND\x10\b\x12\x15\n" +
+	"\x11REASON_KEY_LEASED\x10\t\x12\x10\n" +
+	"\fREASON_QUOTA\x10\n" +
+	"\x12\x14\n" +
+	"\x10REASON_TOO_LARGE\x10\v\x12\x19\n" +
+	"\x15REASON_SEVERAL_SHARDS\x10\f*F\n" +
 	"\vReplicaRole\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
 	"ROLE_VOTER\x10\x01\x12\x11\n" +
-	"\rROLE_NONVOTER\x10\x02B'Z%github.com/quorate-db/quorate/kv/kvpbb\x06proto3"
+	"\rROLE_NONVOTER\x10\x02*]\n" +
+	"\rKeyspaceStage\x12\x15\n" +
+	"\x11STAGE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rSTAGE_LOADING\x10\x01\x12\x0e\n" +
+	"\n" +
+	"STAGE_OPEN\x10\x02\x12\x12\n" +
+	"\x0eSTAGE_DROPPING\x10\x03B'Z%github.com/quorate-db/quorate/kv/kvpbb\x06proto3"
 
 var (
 	file_kv_kvpb_kv_proto_rawDescOnce sync.Once
@@ -2919,86 +4161,115 @@ func file_kv_kvpb_kv_proto_rawDescGZIP() []byte {
 	return file_kv_kvpb_kv_proto_rawDescData
 }
 
-var file_kv_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_kv_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_kv_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_kv_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_kv_kvpb_kv_proto_goTypes = []any{
 	(CommandKind)(0),          // 0: quorate.kv.CommandKind
 	(GuardKind)(0),            // 1: quorate.kv.GuardKind
-	(OpKind)(0),               // 2: quorate.kv.OpKind
-	(Status)(0),               // 3: quorate.kv.Status
-	(ReplicaRole)(0),          // 4: quorate.kv.ReplicaRole
-	(*RequestID)(nil),         // 5: quorate.kv.RequestID
-	(*Command)(nil),           // 6: quorate.kv.Command
-	(*Attempt)(nil),           // 7: quorate.kv.Attempt
-	(*LockedKey)(nil),         // 8: quorate.kv.LockedKey
-	(*ShapeChange)(nil),       // 9: quorate.kv.ShapeChange
-	(*Figures)(nil),           // 10: quorate.kv.Figures
-	(*SweepArgs)(nil),         // 11: quorate.kv.SweepArgs
-	(*Txn)(nil),               // 12: quorate.kv.Txn
-	(*Guard)(nil),             // 13: quorate.kv.Guard
-	(*Op)(nil),                // 14: quorate.kv.Op
-	(*Result)(nil),            // 15: quorate.kv.Result
-	(*TxnResult)(nil),         // 16: quorate.kv.TxnResult
-	(*OpResult)(nil),          // 17: quorate.kv.OpResult
-	(*Item)(nil),              // 18: quorate.kv.Item
-	(*ReadRequest)(nil),       // 19: quorate.kv.ReadRequest
-	(*Tail)(nil),              // 20: quorate.kv.Tail
-	(*Change)(nil),            // 21: quorate.kv.Change
-	(*Scan)(nil),              // 22: quorate.kv.Scan
-	(*ReadResponse)(nil),      // 23: quorate.kv.ReadResponse
-	(*GetResult)(nil),         // 24: quorate.kv.GetResult
-	(*ReplicaDescriptor)(nil), // 25: quorate.kv.ReplicaDescriptor
-	(*ShardDescriptor)(nil),   // 26: quorate.kv.ShardDescriptor
-	(*LogEntry)(nil),          // 27: quorate.kv.LogEntry
-	(*LogCommand)(nil),        // 28: quorate.kv.LogCommand
-	(*WireError)(nil),         // 29: quorate.kv.WireError
+	(CompareTarget)(0),        // 2: quorate.kv.CompareTarget
+	(CompareRelation)(0),      // 3: quorate.kv.CompareRelation
+	(OpKind)(0),               // 4: quorate.kv.OpKind
+	(Status)(0),               // 5: quorate.kv.Status
+	(Reason)(0),               // 6: quorate.kv.Reason
+	(ReplicaRole)(0),          // 7: quorate.kv.ReplicaRole
+	(KeyspaceStage)(0),        // 8: quorate.kv.KeyspaceStage
+	(*RequestID)(nil),         // 9: quorate.kv.RequestID
+	(*Command)(nil),           // 10: quorate.kv.Command
+	(*Attempt)(nil),           // 11: quorate.kv.Attempt
+	(*LockedKey)(nil),         // 12: quorate.kv.LockedKey
+	(*ShapeChange)(nil),       // 13: quorate.kv.ShapeChange
+	(*Figures)(nil),           // 14: quorate.kv.Figures
+	(*SweepArgs)(nil),         // 15: quorate.kv.SweepArgs
+	(*Txn)(nil),               // 16: quorate.kv.Txn
+	(*Guard)(nil),             // 17: quorate.kv.Guard
+	(*Op)(nil),                // 18: quorate.kv.Op
+	(*Loaded)(nil),            // 19: quorate.kv.Loaded
+	(*Result)(nil),            // 20: quorate.kv.Result
+	(*TxnResult)(nil),         // 21: quorate.kv.TxnResult
+	(*OpResult)(nil),          // 22: quorate.kv.OpResult
+	(*Item)(nil),              // 23: quorate.kv.Item
+	(*Lease)(nil),             // 24: quorate.kv.Lease
+	(*ReadRequest)(nil),       // 25: quorate.kv.ReadRequest
+	(*Count)(nil),             // 26: quorate.kv.Count
+	(*LeaseQuery)(nil),        // 27: quorate.kv.LeaseQuery
+	(*Tail)(nil),              // 28: quorate.kv.Tail
+	(*Change)(nil),            // 29: quorate.kv.Change
+	(*Scan)(nil),              // 30: quorate.kv.Scan
+	(*ReadResponse)(nil),      // 31: quorate.kv.ReadResponse
+	(*GetResult)(nil),         // 32: quorate.kv.GetResult
+	(*ReplicaDescriptor)(nil), // 33: quorate.kv.ReplicaDescriptor
+	(*ShardDescriptor)(nil),   // 34: quorate.kv.ShardDescriptor
+	(*Keyspace)(nil),          // 35: quorate.kv.Keyspace
+	(*KeyspaceStatus)(nil),    // 36: quorate.kv.KeyspaceStatus
+	(*LogEntry)(nil),          // 37: quorate.kv.LogEntry
+	(*LogCommand)(nil),        // 38: quorate.kv.LogCommand
+	(*WireError)(nil),         // 39: quorate.kv.WireError
 }
 var file_kv_kvpb_kv_proto_depIdxs = []int32{
 	0,  // 0: quorate.kv.Command.kind:type_name -> quorate.kv.CommandKind
-	5,  // 1: quorate.kv.Command.request:type_name -> quorate.kv.RequestID
-	12, // 2: quorate.kv.Command.txns:type_name -> quorate.kv.Txn
-	11, // 3: quorate.kv.Command.sweep:type_name -> quorate.kv.SweepArgs
-	9,  // 4: quorate.kv.Command.shape:type_name -> quorate.kv.ShapeChange
-	7,  // 5: quorate.kv.Command.attempt:type_name -> quorate.kv.Attempt
-	5,  // 6: quorate.kv.Attempt.id:type_name -> quorate.kv.RequestID
-	8,  // 7: quorate.kv.Attempt.keys:type_name -> quorate.kv.LockedKey
-	18, // 8: quorate.kv.LockedKey.item:type_name -> quorate.kv.Item
-	26, // 9: quorate.kv.ShapeChange.child:type_name -> quorate.kv.ShardDescriptor
-	10, // 10: quorate.kv.ShapeChange.right:type_name -> quorate.kv.Figures
-	26, // 11: quorate.kv.ShapeChange.other:type_name -> quorate.kv.ShardDescriptor
-	7,  // 12: quorate.kv.SweepArgs.forget:type_name -> quorate.kv.Attempt
-	13, // 13: quorate.kv.Txn.guards:type_name -> quorate.kv.Guard
-	14, // 14: quorate.kv.Txn.then:type_name -> quorate.kv.Op
-	14, // 15: quorate.kv.Txn.otherwise:type_name -> quorate.kv.Op
-	1,  // 16: quorate.kv.Guard.kind:type_name -> quorate.kv.GuardKind
-	2,  // 17: quorate.kv.Op.kind:type_name -> quorate.kv.OpKind
-	3,  // 18: quorate.kv.Result.status:type_name -> quorate.kv.Status
-	16, // 19: quorate.kv.Result.txns:type_name -> quorate.kv.TxnResult
-	26, // 20: quorate.kv.Result.descriptor:type_name -> quorate.kv.ShardDescriptor
-	26, // 21: quorate.kv.Result.sibling:type_name -> quorate.kv.ShardDescriptor
-	7,  // 22: quorate.kv.Result.attempt:type_name -> quorate.kv.Attempt
-	3,  // 23: quorate.kv.TxnResult.status:type_name -> quorate.kv.Status
-	17, // 24: quorate.kv.TxnResult.ops:type_name -> quorate.kv.OpResult
-	18, // 25: quorate.kv.OpResult.item:type_name -> quorate.kv.Item
-	22, // 26: quorate.kv.ReadRequest.scan:type_name -> quorate.kv.Scan
-	20, // 27: quorate.kv.ReadRequest.tail:type_name -> quorate.kv.Tail
-	18, // 28: quorate.kv.Change.item:type_name -> quorate.kv.Item
-	3,  // 29: quorate.kv.ReadResponse.status:type_name -> quorate.kv.Status
-	24, // 30: quorate.kv.ReadResponse.gets:type_name -> quorate.kv.GetResult
-	18, // 31: quorate.kv.ReadResponse.items:type_name -> quorate.kv.Item
-	26, // 32: quorate.kv.ReadResponse.descriptor:type_name -> quorate.kv.ShardDescriptor
-	26, // 33: quorate.kv.ReadResponse.sibling:type_name -> quorate.kv.ShardDescriptor
-	7,  // 34: quorate.kv.ReadResponse.lock:type_name -> quorate.kv.Attempt
-	21, // 35: quorate.kv.ReadResponse.changes:type_name -> quorate.kv.Change
-	18, // 36: quorate.kv.GetResult.item:type_name -> quorate.kv.Item
-	4,  // 37: quorate.kv.ReplicaDescriptor.role:type_name -> quorate.kv.ReplicaRole
-	25, // 38: quorate.kv.ShardDescriptor.replicas:type_name -> quorate.kv.ReplicaDescriptor
-	28, // 39: quorate.kv.LogEntry.commands:type_name -> quorate.kv.LogCommand
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	9,  // 1: quorate.kv.Command.request:type_name -> quorate.kv.RequestID
+	16, // 2: quorate.kv.Command.txns:type_name -> quorate.kv.Txn
+	15, // 3: quorate.kv.Command.sweep:type_name -> quorate.kv.SweepArgs
+	13, // 4: quorate.kv.Command.shape:type_name -> quorate.kv.ShapeChange
+	11, // 5: quorate.kv.Command.attempt:type_name -> quorate.kv.Attempt
+	9,  // 6: quorate.kv.Attempt.id:type_name -> quorate.kv.RequestID
+	12, // 7: quorate.kv.Attempt.keys:type_name -> quorate.kv.LockedKey
+	23, // 8: quorate.kv.LockedKey.item:type_name -> quorate.kv.Item
+	34, // 9: quorate.kv.ShapeChange.child:type_name -> quorate.kv.ShardDescriptor
+	14, // 10: quorate.kv.ShapeChange.right:type_name -> quorate.kv.Figures
+	34, // 11: quorate.kv.ShapeChange.other:type_name -> quorate.kv.ShardDescriptor
+	35, // 12: quorate.kv.ShapeChange.keyspace:type_name -> quorate.kv.Keyspace
+	11, // 13: quorate.kv.SweepArgs.forget:type_name -> quorate.kv.Attempt
+	17, // 14: quorate.kv.Txn.guards:type_name -> quorate.kv.Guard
+	18, // 15: quorate.kv.Txn.then:type_name -> quorate.kv.Op
+	18, // 16: quorate.kv.Txn.otherwise:type_name -> quorate.kv.Op
+	1,  // 17: quorate.kv.Guard.kind:type_name -> quorate.kv.GuardKind
+	2,  // 18: quorate.kv.Guard.target:type_name -> quorate.kv.CompareTarget
+	3,  // 19: quorate.kv.Guard.relation:type_name -> quorate.kv.CompareRelation
+	4,  // 20: quorate.kv.Op.kind:type_name -> quorate.kv.OpKind
+	16, // 21: quorate.kv.Op.txn:type_name -> quorate.kv.Txn
+	19, // 22: quorate.kv.Op.loaded:type_name -> quorate.kv.Loaded
+	5,  // 23: quorate.kv.Result.status:type_name -> quorate.kv.Status
+	21, // 24: quorate.kv.Result.txns:type_name -> quorate.kv.TxnResult
+	34, // 25: quorate.kv.Result.descriptor:type_name -> quorate.kv.ShardDescriptor
+	34, // 26: quorate.kv.Result.sibling:type_name -> quorate.kv.ShardDescriptor
+	11, // 27: quorate.kv.Result.attempt:type_name -> quorate.kv.Attempt
+	6,  // 28: quorate.kv.Result.reason:type_name -> quorate.kv.Reason
+	5,  // 29: quorate.kv.TxnResult.status:type_name -> quorate.kv.Status
+	22, // 30: quorate.kv.TxnResult.ops:type_name -> quorate.kv.OpResult
+	6,  // 31: quorate.kv.TxnResult.reason:type_name -> quorate.kv.Reason
+	23, // 32: quorate.kv.OpResult.item:type_name -> quorate.kv.Item
+	22, // 33: quorate.kv.OpResult.ops:type_name -> quorate.kv.OpResult
+	24, // 34: quorate.kv.OpResult.lease:type_name -> quorate.kv.Lease
+	30, // 35: quorate.kv.ReadRequest.scan:type_name -> quorate.kv.Scan
+	28, // 36: quorate.kv.ReadRequest.tail:type_name -> quorate.kv.Tail
+	26, // 37: quorate.kv.ReadRequest.count:type_name -> quorate.kv.Count
+	27, // 38: quorate.kv.ReadRequest.leases:type_name -> quorate.kv.LeaseQuery
+	23, // 39: quorate.kv.Change.item:type_name -> quorate.kv.Item
+	23, // 40: quorate.kv.Change.previous_item:type_name -> quorate.kv.Item
+	5,  // 41: quorate.kv.ReadResponse.status:type_name -> quorate.kv.Status
+	32, // 42: quorate.kv.ReadResponse.gets:type_name -> quorate.kv.GetResult
+	23, // 43: quorate.kv.ReadResponse.items:type_name -> quorate.kv.Item
+	34, // 44: quorate.kv.ReadResponse.descriptor:type_name -> quorate.kv.ShardDescriptor
+	34, // 45: quorate.kv.ReadResponse.sibling:type_name -> quorate.kv.ShardDescriptor
+	11, // 46: quorate.kv.ReadResponse.lock:type_name -> quorate.kv.Attempt
+	29, // 47: quorate.kv.ReadResponse.changes:type_name -> quorate.kv.Change
+	6,  // 48: quorate.kv.ReadResponse.reason:type_name -> quorate.kv.Reason
+	36, // 49: quorate.kv.ReadResponse.keyspace:type_name -> quorate.kv.KeyspaceStatus
+	24, // 50: quorate.kv.ReadResponse.leases:type_name -> quorate.kv.Lease
+	23, // 51: quorate.kv.GetResult.item:type_name -> quorate.kv.Item
+	7,  // 52: quorate.kv.ReplicaDescriptor.role:type_name -> quorate.kv.ReplicaRole
+	33, // 53: quorate.kv.ShardDescriptor.replicas:type_name -> quorate.kv.ReplicaDescriptor
+	35, // 54: quorate.kv.ShardDescriptor.keyspace:type_name -> quorate.kv.Keyspace
+	8,  // 55: quorate.kv.Keyspace.stage:type_name -> quorate.kv.KeyspaceStage
+	8,  // 56: quorate.kv.KeyspaceStatus.stage:type_name -> quorate.kv.KeyspaceStage
+	38, // 57: quorate.kv.LogEntry.commands:type_name -> quorate.kv.LogCommand
+	6,  // 58: quorate.kv.WireError.reason:type_name -> quorate.kv.Reason
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_kv_kvpb_kv_proto_init() }
@@ -3011,8 +4282,8 @@ func file_kv_kvpb_kv_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kv_kvpb_kv_proto_rawDesc), len(file_kv_kvpb_kv_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   25,
+			NumEnums:      9,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

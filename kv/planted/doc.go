@@ -116,6 +116,24 @@ const (
 	CommitBeforeSync
 	// TwoConfirm: a leader and one follower confirm a read index, however many voters there are.
 	TwoConfirm
+	// KeyspaceSplits: the shard of a keyspace agrees to split or merge (K1).
+	KeyspaceSplits
+	// KeyspaceWrittenAcross: a transaction over several shards locks a key of a keyspace to write it (K3).
+	KeyspaceWrittenAcross
+	// HorizonNotRounded: sweeps collect the changes of the compacted revision (K4).
+	HorizonNotRounded
+
+	// Simulated clusters find these too. They stand last, because released constants keep their values.
+
+	// RevisionForNothing: a transaction that changes no key makes a revision (K2).
+	RevisionForNothing
+	// RevokeLeavesKeys: the keys of a lease outlive it (K5).
+	RevokeLeavesKeys
+	// LeasesNotSpared: a new leader revokes leases that could not be renewed.
+	LeasesNotSpared
+	// RevisionsFollowOn: a recovered keyspace continues with the next revision of the replica that was
+	// left (K6).
+	RevisionsFollowOn
 )
 
 var names = [...]string{
@@ -130,6 +148,8 @@ var names = [...]string{
 	"question-forgets-answer", "attempt-before-request", "read-through-locks",
 	"closed-in-flight", "closed-forgotten", "heads-not-updated", "heads-of-all-spaces",
 	"apply-before-sync", "commit-before-sync", "two-confirm",
+	"keyspace-splits", "keyspace-written-across", "horizon-not-rounded",
+	"revision-for-nothing", "revoke-leaves-keys", "leases-not-spared", "revisions-follow-on",
 }
 
 // String returns the fault's name.
@@ -141,5 +161,5 @@ func All() []Fault {
 	for f := None + 1; f < faults; f++ {
 		all = append(all, f)
 	}
-	return all
+	return append(all, RevisionForNothing, RevokeLeavesKeys, LeasesNotSpared, RevisionsFollowOn)
 }

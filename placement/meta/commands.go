@@ -77,8 +77,18 @@ func (s *State) command(c *metapb.Command, at int64) (*State, *metapb.Result) {
 		return s.recoverCluster(body.RecoverCluster, at)
 	case *metapb.Command_RecoverShard:
 		return s.recoverShard(body.RecoverShard, at)
+	case *metapb.Command_SetRule:
+		return s.setRule(body.SetRule, at)
+	case *metapb.Command_DeleteRule:
+		return s.deleteRule(body.DeleteRule, at)
 	case *metapb.Command_AllowEntries:
 		return s.allowEntries(body.AllowEntries)
+	case *metapb.Command_SetKeyspace:
+		return s.setKeyspace(body.SetKeyspace, at)
+	case *metapb.Command_DropKeyspace:
+		return s.dropKeyspace(body.DropKeyspace, at)
+	case *metapb.Command_SettleKeyspace:
+		return s.settleKeyspace(body.SettleKeyspace, at)
 	case *metapb.Command_NoteBackup:
 		next := *s
 		next.backupMs = at

@@ -32,10 +32,13 @@ func (s *State) beginMove(c *metapb.BeginMove, at int64) (*State, *metapb.Result
 	if err := s.checkMove(h, c); err != nil {
 		return s, &metapb.Result{Error: kv.ToWire(err)}
 	}
+	if err := s.checkMoveByRule(h.Current, c); err != nil {
+		return s, &metapb.Result{Error: kv.ToWire(err)}
+	}
 	next := *s
 	if c.Add != 0 {
 		m.Add = &kvpb.ReplicaDescriptor{Node: c.Add, Incarnation: nextIncarnation(h), Role: kvpb.ReplicaRole_ROLE_VOTER}
-		if c.Reason == metapb.MoveReason_MOVE_GROW && Alone(h.Current, int(s.config.ReplicationFactor)) {
+		if c.Reason == metapb.MoveReason_MOVE_GROW && !s.firstLevel() && Alone(h.Current, s.CopiesOf(h.Current)) {
 			m.Add.Role = kvpb.ReplicaRole_ROLE_NONVOTER
 		}
 		record := proto.CloneOf(h)
@@ -202,6 +205,8 @@ func ReasonText(r metapb.MoveReason) string {
 		return "left over"
 	case metapb.MoveReason_MOVE_FAILED:
 		return "the replica failed"
+	case metapb.MoveReason_MOVE_RULE:
+		return "its rule"
 	default:
 		return "no reason given"
 	}

@@ -34,6 +34,8 @@ const (
 	EventRecovered     = "cluster-recovered"
 	EventRecovery      = "shard-recovery-started"
 	EventShardBack     = "shard-recovered"
+	EventRuleSet       = "rule-set"
+	EventRuleDeleted   = "rule-deleted"
 )
 
 // EventsPerCommand and EventDetailMax bound what one AppendEvents brings.
@@ -91,11 +93,14 @@ func (s *State) removeNode(c *metapb.RemoveNode, at int64) (*State, *metapb.Resu
 	}
 	rf := int(s.config.ReplicationFactor)
 	switch {
-	case stay < rf && s.votesOn(c.Node):
+	case stay < rf && (s.firstLevel() || s.votesOn(c.Node)):
 		return s, refuse(kv.CodeConflict, "without node %s there would be %d nodes for %d replicas of each shard: add a node first, or lower the "+
 			"replication factor (quorate config set replication_factor=%d)", known.Name, stay, rf, max(1, stay))
 	case s.RunningOperations() >= operationsRunning:
 		return s, refuse(kv.CodeOverloaded, "too many operations are under way")
+	}
+	if err := s.checkRemovalByRules(c.Node); err != nil {
+		return s, &metapb.Result{Error: kv.ToWire(err)}
 	}
 	record := proto.CloneOf(known)
 	record.State = metapb.NodeState_NODE_REMOVING

@@ -26,9 +26,11 @@ func (s *State) beginSplit(c *metapb.BeginSplit, at int64) (*State, *metapb.Resu
 		return s, refuse(kv.CodeConflict, "shard %s has not come up yet", shard)
 	case c.Generation != 0 && c.Generation != d.Generation:
 		return s, refuse(kv.CodeConflict, "shard %s has generation %d, not %d", shard, d.Generation, c.Generation)
+	case s.IsKeyspace(d):
+		return s, refuse(kv.CodeConflict, "shard %s is a keyspace, which is never split", shard)
 	case len(c.Key) > kv.KeyBytesMax:
 		return s, refuse(kv.CodeKeyTooLong, "a key has at most %d bytes", kv.KeyBytesMax)
-	case len(c.Key) > 0 && (bytes.Compare(c.Key, d.Start) <= 0 || len(d.End) > 0 && bytes.Compare(c.Key, d.End) >= 0):
+	case len(c.Key) > 0 && (bytes.Equal(c.Key, d.Start) || !kv.ShardSpan(d).Contains(c.Key)):
 		return s, refuse(kv.CodeInvalid, "shard %s cannot be split at %q: it holds the keys from %q to %q", shard, c.Key, d.Start, d.End)
 	case s.changing(shard) != "":
 		return s, refuse(kv.CodeConflict, "shard %s: %s", shard, s.changing(shard))
@@ -84,7 +86,7 @@ func (s *State) settleSplits(d *kvpb.ShardDescriptor, at int64) {
 func (s *State) beginMerge(c *metapb.BeginMerge, at int64) (*State, *metapb.Result) {
 	left, right := s.Shard(kv.ShardID(c.GetLeft())), s.Shard(kv.ShardID(c.GetRight()))
 	changing := s.changing
-	if c.FrozenIndex != 0 {
+	if c.FrozenIndex != 0 && !s.firstLevel() {
 		changing = s.Reshaping // to unfreeze a shard does not disturb a move, which may wait for just that
 	}
 	switch l, r := left.GetCurrent(), right.GetCurrent(); {
@@ -94,6 +96,8 @@ func (s *State) beginMerge(c *metapb.BeginMerge, at int64) (*State, *metapb.Resu
 		return s, refuse(kv.CodeConflict, "shards %d and %d have not both come up yet", c.Left, c.Right)
 	case len(l.End) == 0 || !bytes.Equal(l.End, r.Start):
 		return s, refuse(kv.CodeConflict, "shard %d does not begin where shard %d ends", c.Right, c.Left)
+	case c.FrozenIndex == 0 && s.IsRuleEnd(r.Start):
+		return s, refuse(kv.CodeConflict, "shards %d and %d stay apart: the prefix of a rule or a keyspace begins or ends between them", c.Left, c.Right)
 	case changing(kv.ShardID(c.Left)) != "":
 		return s, refuse(kv.CodeConflict, "shard %d: %s", c.Left, changing(kv.ShardID(c.Left)))
 	case changing(kv.ShardID(c.Right)) != "":

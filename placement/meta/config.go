@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -23,7 +24,7 @@ func ConfigToProto(c kv.ClusterConfig) *metapb.ClusterConfig {
 		HistoryMs: time.Duration(c.History).Milliseconds(), BackupEveryMs: time.Duration(c.BackupEvery).Milliseconds(),
 		SplitBytes: c.SplitBytes, SplitLoad: c.SplitLoad, MergeBytes: c.MergeBytes, AutoBalance: c.AutoBalance,
 		LeaderZone: c.LeaderZone, SnapshotRate: c.SnapshotRate,
-		MovesPerNode: uint32(c.MovesPerNode), MovesPerCluster: uint32(c.MovesPerCluster),
+		MovesPerNode: uint32(c.MovesPerNode), MovesPerCluster: uint32(c.MovesPerCluster), AutoFinalize: c.AutoFinalize,
 	}
 }
 
@@ -31,10 +32,12 @@ func ConfigFromProto(c *metapb.ClusterConfig) kv.ClusterConfig {
 	return kv.ClusterConfig{
 		Revision: c.GetRevision(), ReplicationFactor: int(c.GetReplicationFactor()),
 		DeadGrace: durationOf(c.GetDeadGraceMs(), kv.DeadGraceMax),
-		History:   durationOf(c.GetHistoryMs(), kv.HistoryMax), BackupEvery: durationOf(c.GetBackupEveryMs(), kv.BackupEveryMax),
-		SplitBytes: c.GetSplitBytes(), SplitLoad: c.GetSplitLoad(), MergeBytes: c.GetMergeBytes(), AutoBalance: c.GetAutoBalance(),
+		// Settings that were stored at kv.Level1 have no history.
+		History:     cmp.Or(durationOf(c.GetHistoryMs(), kv.HistoryMax), kv.DefaultClusterConfig().History),
+		BackupEvery: durationOf(c.GetBackupEveryMs(), kv.BackupEveryMax),
+		SplitBytes:  c.GetSplitBytes(), SplitLoad: c.GetSplitLoad(), MergeBytes: c.GetMergeBytes(), AutoBalance: c.GetAutoBalance(),
 		LeaderZone: c.GetLeaderZone(), SnapshotRate: c.GetSnapshotRate(),
-		MovesPerNode: int(c.GetMovesPerNode()), MovesPerCluster: int(c.GetMovesPerCluster()),
+		MovesPerNode: int(c.GetMovesPerNode()), MovesPerCluster: int(c.GetMovesPerCluster()), AutoFinalize: c.GetAutoFinalize(),
 	}
 }
 

@@ -20,12 +20,13 @@ const (
 	imageMagic = "QRTMETA\n"
 	// imageFormat is the newest format. An image has the format that its contents need, so that
 	// a release that does not know them refuses the image instead of losing them.
-	imageFormat        = 4 // State.recoveries
-	imageFormatEntries = 3 // State.entry_format
-	imageFormatTokens  = 2
-	imageFormatPlain   = 1
-	imageBytesMax      = 1 << 30
-	imageHeader        = len(imageMagic) + 4 + 8
+	imageFormat           = 5 // State.rules
+	imageFormatRecoveries = 4 // State.recoveries
+	imageFormatEntries    = 3 // State.entry_format
+	imageFormatTokens     = 2
+	imageFormatPlain      = 1
+	imageBytesMax         = 1 << 30
+	imageHeader           = len(imageMagic) + 4 + 8
 )
 
 // Image is the state at one applied index, to be written to a snapshot.
@@ -75,8 +76,10 @@ func (v *version) encode() ([]byte, error) {
 func (v *version) format() uint32 {
 	t := v.state.tokens
 	switch {
-	case len(v.state.changes.recoveries) > 0:
+	case len(v.state.rules.list) > 0 || v.state.keyspaceDropped:
 		return imageFormat
+	case len(v.state.changes.recoveries) > 0:
+		return imageFormatRecoveries
 	case v.state.entryFormat != 0:
 		return imageFormatEntries
 	case len(t.list) > 0 || t.bootstrapped:

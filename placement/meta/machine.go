@@ -12,9 +12,9 @@ import (
 )
 
 // CommandFormat is the format of metapb.Command that this release writes, and the
-// newest it applies. At a newer one, or at an unknown kind of command, the replica
-// stops. What changes the result of a command needs a new format, as in
-// kv.EntryFormat, and may be proposed only once every node of the meta shard knows it.
+// newest it applies. At a newer one, an unknown kind of command or an unknown field, the
+// replica stops. A new kind or field may be proposed only once the cluster has the kv.Level that
+// introduces it. A changed result must depend on State.Level, because old commands are replayed.
 const CommandFormat = 1
 
 // Machine is the meta shard's state machine. It lives in memory: after a restart the newest
@@ -148,8 +148,8 @@ func (v *version) command(data []byte) (*metapb.Result, error) {
 	if c.Format > CommandFormat {
 		return nil, kv.NewerRelease(fmt.Sprintf("meta command format %d", c.Format))
 	}
-	if c.Body == nil && len(c.ProtoReflect().GetUnknown()) > 0 {
-		return nil, kv.NewerRelease("an unknown kind of meta command")
+	if kv.HasUnknownFields(&c) {
+		return nil, kv.NewerRelease("a meta command of an unknown kind or with unknown fields")
 	}
 	if c.Format == 0 || c.Body == nil {
 		return refuse(kv.CodeInvalid, "a command without a format or a body"), nil

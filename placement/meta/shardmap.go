@@ -35,7 +35,7 @@ func clip(full *kvpb.ShardDescriptor, start, end []byte, generation uint64) *kvp
 	if full.Generation == generation && bytes.Equal(full.Start, start) && bytes.Equal(full.End, end) {
 		return full
 	}
-	return &kvpb.ShardDescriptor{Shard: full.Shard, Generation: generation, Start: start, End: end, Replicas: full.Replicas}
+	return &kvpb.ShardDescriptor{Shard: full.Shard, Generation: generation, Start: start, End: end, Replicas: full.Replicas, Keyspace: full.Keyspace}
 }
 
 // Lookup returns the shard that owns key, false if there are no shards yet.

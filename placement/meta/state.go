@@ -28,6 +28,9 @@ type State struct {
 	tokens      *TokenSet
 	entryFormat uint32
 	backupMs    int64
+
+	keyspaceDropped bool // ever; later keyspaces do not begin at revision 1
+	rules           ruleSet
 }
 
 func emptyState() *State {
@@ -46,6 +49,19 @@ func (s *State) Settings() *metapb.Settings { return s.settings }
 
 // EntryFormat returns the newest kv.EntryFormat that shards may write, because every node knows it.
 func (s *State) EntryFormat() uint32 { return max(s.entryFormat, kv.EntryFormatPlain) }
+
+// Level returns the cluster's level.
+func (s *State) Level() kv.Level { return kv.Level(s.EntryFormat()) }
+
+// firstLevel reports whether commands are applied as the release of kv.Level1 applied them. Nodes
+// replay its log from different snapshots, and must arrive at the same state.
+func (s *State) firstLevel() bool { return s.Level() == kv.Level1 }
+
+// FoundedAtLevel1 reports whether the release of kv.Level1 founded the cluster. Its settings had no
+// history.
+func (s *State) FoundedAtLevel1() bool {
+	return s.clusterID != "" && s.settings.GetConfig().GetHistoryMs() == 0
+}
 
 // BackupMs returns when the last backup was completed, in milliseconds since the Unix epoch; 0 =
 // never.
@@ -151,7 +167,7 @@ func (s *State) toProto() *metapb.State {
 		Operations: s.history.operations, Events: s.history.events,
 		NextOperation: s.history.nextOperation, NextEvent: s.history.nextEvent,
 		Tokens: s.tokens.list, Bootstrapped: s.tokens.bootstrapped,
-		EntryFormat: s.entryFormat, BackupMs: s.backupMs,
+		EntryFormat: s.entryFormat, BackupMs: s.backupMs, KeyspaceDropped: s.keyspaceDropped, Rules: s.rules.list,
 	}
 	for _, e := range s.segments {
 		out.Segments = append(out.Segments, &metapb.Segment{Start: e.start, Shard: uint64(e.shard), Generation: e.generation})
@@ -181,7 +197,9 @@ func FromProto(p *metapb.State) (*State, error) {
 		tokens:      &TokenSet{list: p.Tokens, bootstrapped: p.Bootstrapped},
 		entryFormat: p.EntryFormat,
 		backupMs:    p.BackupMs,
+		rules:       newRuleSet(p.Rules),
 	}
+	s.keyspaceDropped = p.KeyspaceDropped
 	if s.settings == nil {
 		s.settings = &metapb.Settings{}
 	}
@@ -224,7 +242,7 @@ func (s *State) Check() error {
 			return fmt.Errorf("the shard map names shard %s, which has no record", e.shard)
 		}
 	}
-	if err := s.checkTokens(); err != nil {
+	if err := errors.Join(s.checkTokens(), s.checkRules()); err != nil {
 		return err
 	}
 	return s.checkChanges()

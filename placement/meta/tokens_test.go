@@ -123,7 +123,7 @@ func TestTokensAreBounded(t *testing.T) {
 }
 
 func TestTokensAreInSnapshots(t *testing.T) {
-	d := founded(t)
+	d := foundedAtFirstLevel(t)
 	root := tokenOrder(1, kv.RoleAdmin)
 	root.Bootstrap = true
 	d.Do(t, cmdToken(root))
@@ -133,7 +133,7 @@ func TestTokensAreInSnapshots(t *testing.T) {
 	if _, err := image.WriteTo(&b); err != nil {
 		t.Fatal(err)
 	}
-	if plain := founded(t).M.current.Load(); plain.format() != 1 || b.Bytes()[len(imageMagic)+3] != 2 {
+	if plain := foundedAtFirstLevel(t).M.current.Load(); plain.format() != 1 || b.Bytes()[len(imageMagic)+3] != 2 {
 		t.Error("a release that knows no tokens would take this image")
 	}
 	restored := NewMachine()

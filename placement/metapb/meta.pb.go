@@ -196,6 +196,7 @@ const (
 	MoveReason_MOVE_ORDERED     MoveReason = 8  // by hand
 	MoveReason_MOVE_LEFTOVER    MoveReason = 9  // a follower without a vote that belongs to no move
 	MoveReason_MOVE_FAILED      MoveReason = 10 // the replica stopped and does not come back
+	MoveReason_MOVE_RULE        MoveReason = 11 // its rule wants it in another zone; from level 3 on
 )
 
 // Enum value maps for MoveReason.
@@ -212,6 +213,7 @@ var (
 		8:  "MOVE_ORDERED",
 		9:  "MOVE_LEFTOVER",
 		10: "MOVE_FAILED",
+		11: "MOVE_RULE",
 	}
 	MoveReason_value = map[string]int32{
 		"MOVE_UNSPECIFIED": 0,
@@ -225,6 +227,7 @@ var (
 		"MOVE_ORDERED":     8,
 		"MOVE_LEFTOVER":    9,
 		"MOVE_FAILED":      10,
+		"MOVE_RULE":        11,
 	}
 )
 
@@ -331,6 +334,7 @@ const (
 	ShardAction_SHARD_UNFREEZE      ShardAction = 9
 	ShardAction_SHARD_FROZEN        ShardAction = 10 // answered by every replica: the index at which it froze, 0 = it did not
 	ShardAction_SHARD_RECOVER       ShardAction = 11 // asked of the node that a Recovery names
+	ShardAction_SHARD_KEYSPACE      ShardAction = 12
 )
 
 // Enum value maps for ShardAction.
@@ -348,6 +352,7 @@ var (
 		9:  "SHARD_UNFREEZE",
 		10: "SHARD_FROZEN",
 		11: "SHARD_RECOVER",
+		12: "SHARD_KEYSPACE",
 	}
 	ShardAction_value = map[string]int32{
 		"SHARD_NOTHING":       0,
@@ -362,6 +367,7 @@ var (
 		"SHARD_UNFREEZE":      9,
 		"SHARD_FROZEN":        10,
 		"SHARD_RECOVER":       11,
+		"SHARD_KEYSPACE":      12,
 	}
 )
 
@@ -394,30 +400,32 @@ func (ShardAction) EnumDescriptor() ([]byte, []int) {
 
 // State is what the meta shard holds, as it stands in a snapshot.
 type State struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty = not founded
-	Settings      *Settings              `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
-	Nodes         []*Node                `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`                                 // ascending id
-	Shards        []*Shard               `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`                               // ascending id
-	Segments      []*Segment             `protobuf:"bytes,5,rep,name=segments,proto3" json:"segments,omitempty"`                           // ascending start: the shard map
-	NextShard     uint64                 `protobuf:"varint,6,opt,name=next_shard,json=nextShard,proto3" json:"next_shard,omitempty"`       // the least shard id that was never given out
-	NextOrdinal   uint64                 `protobuf:"varint,7,opt,name=next_ordinal,json=nextOrdinal,proto3" json:"next_ordinal,omitempty"` // likewise for nodes
-	Config        *ClusterConfig         `protobuf:"bytes,8,opt,name=config,proto3" json:"config,omitempty"`
-	Moves         []*Move                `protobuf:"bytes,9,rep,name=moves,proto3" json:"moves,omitempty"`            // ascending shard, at most one of each
-	Splits        []*Split               `protobuf:"bytes,10,rep,name=splits,proto3" json:"splits,omitempty"`         // ascending shard, at most one of each
-	Merges        []*Merge               `protobuf:"bytes,11,rep,name=merges,proto3" json:"merges,omitempty"`         // ascending left shard
-	Retired       []*Retired             `protobuf:"bytes,12,rep,name=retired,proto3" json:"retired,omitempty"`       // ascending shard; the last that were merged away
-	Operations    []*Operation           `protobuf:"bytes,13,rep,name=operations,proto3" json:"operations,omitempty"` // ascending id; those under way and the last that ended
-	Events        []*Event               `protobuf:"bytes,14,rep,name=events,proto3" json:"events,omitempty"`         // ascending seq; the last ones
-	NextOperation uint64                 `protobuf:"varint,15,opt,name=next_operation,json=nextOperation,proto3" json:"next_operation,omitempty"`
-	NextEvent     uint64                 `protobuf:"varint,16,opt,name=next_event,json=nextEvent,proto3" json:"next_event,omitempty"`
-	Tokens        []*Token               `protobuf:"bytes,17,rep,name=tokens,proto3" json:"tokens,omitempty"`                               // ascending id
-	Bootstrapped  bool                   `protobuf:"varint,18,opt,name=bootstrapped,proto3" json:"bootstrapped,omitempty"`                  // the first token was made
-	EntryFormat   uint32                 `protobuf:"varint,19,opt,name=entry_format,json=entryFormat,proto3" json:"entry_format,omitempty"` // the newest kv.EntryFormat that all nodes know; 0 = the first
-	BackupMs      int64                  `protobuf:"varint,20,opt,name=backup_ms,json=backupMs,proto3" json:"backup_ms,omitempty"`          // when the last backup was completed; 0 = never
-	Recoveries    []*Recovery            `protobuf:"bytes,21,rep,name=recoveries,proto3" json:"recoveries,omitempty"`                       // ascending shard
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId       string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty = not founded
+	Settings        *Settings              `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
+	Nodes           []*Node                `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`                                 // ascending id
+	Shards          []*Shard               `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`                               // ascending id
+	Segments        []*Segment             `protobuf:"bytes,5,rep,name=segments,proto3" json:"segments,omitempty"`                           // ascending start: the shard map
+	NextShard       uint64                 `protobuf:"varint,6,opt,name=next_shard,json=nextShard,proto3" json:"next_shard,omitempty"`       // the least shard id that was never given out
+	NextOrdinal     uint64                 `protobuf:"varint,7,opt,name=next_ordinal,json=nextOrdinal,proto3" json:"next_ordinal,omitempty"` // likewise for nodes
+	Config          *ClusterConfig         `protobuf:"bytes,8,opt,name=config,proto3" json:"config,omitempty"`
+	Moves           []*Move                `protobuf:"bytes,9,rep,name=moves,proto3" json:"moves,omitempty"`            // ascending shard, at most one of each
+	Splits          []*Split               `protobuf:"bytes,10,rep,name=splits,proto3" json:"splits,omitempty"`         // ascending shard, at most one of each
+	Merges          []*Merge               `protobuf:"bytes,11,rep,name=merges,proto3" json:"merges,omitempty"`         // ascending left shard
+	Retired         []*Retired             `protobuf:"bytes,12,rep,name=retired,proto3" json:"retired,omitempty"`       // ascending shard; the last that were merged away
+	Operations      []*Operation           `protobuf:"bytes,13,rep,name=operations,proto3" json:"operations,omitempty"` // ascending id; those under way and the last that ended
+	Events          []*Event               `protobuf:"bytes,14,rep,name=events,proto3" json:"events,omitempty"`         // ascending seq; the last ones
+	NextOperation   uint64                 `protobuf:"varint,15,opt,name=next_operation,json=nextOperation,proto3" json:"next_operation,omitempty"`
+	NextEvent       uint64                 `protobuf:"varint,16,opt,name=next_event,json=nextEvent,proto3" json:"next_event,omitempty"`
+	Tokens          []*Token               `protobuf:"bytes,17,rep,name=tokens,proto3" json:"tokens,omitempty"`                                           // ascending id
+	Bootstrapped    bool                   `protobuf:"varint,18,opt,name=bootstrapped,proto3" json:"bootstrapped,omitempty"`                              // the first token was made
+	EntryFormat     uint32                 `protobuf:"varint,19,opt,name=entry_format,json=entryFormat,proto3" json:"entry_format,omitempty"`             // the cluster's kv.Level; 0 = the first
+	BackupMs        int64                  `protobuf:"varint,20,opt,name=backup_ms,json=backupMs,proto3" json:"backup_ms,omitempty"`                      // when the last backup was completed; 0 = never
+	Recoveries      []*Recovery            `protobuf:"bytes,21,rep,name=recoveries,proto3" json:"recoveries,omitempty"`                                   // ascending shard
+	Rules           []*Rule                `protobuf:"bytes,22,rep,name=rules,proto3" json:"rules,omitempty"`                                             // ascending prefix; from level 3 on
+	KeyspaceDropped bool                   `protobuf:"varint,40,opt,name=keyspace_dropped,json=keyspaceDropped,proto3" json:"keyspace_dropped,omitempty"` // ever
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *State) Reset() {
@@ -597,6 +605,379 @@ func (x *State) GetRecoveries() []*Recovery {
 	return nil
 }
 
+func (x *State) GetRules() []*Rule {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *State) GetKeyspaceDropped() bool {
+	if x != nil {
+		return x.KeyspaceDropped
+	}
+	return false
+}
+
+// Rule reserves a name and a prefix, for a placement, a keyspace or both. Shards split at both ends
+// of the prefix, and do not merge across them.
+type Rule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Placement     *PlacementPart         `protobuf:"bytes,3,opt,name=placement,proto3" json:"placement,omitempty"` // absent = that of the enclosing rule, or the settings
+	Keyspace      *KeyspacePart          `protobuf:"bytes,4,opt,name=keyspace,proto3" json:"keyspace,omitempty"`   // absent = not a keyspace
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rule) Reset() {
+	*x = Rule{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rule) ProtoMessage() {}
+
+func (x *Rule) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rule.ProtoReflect.Descriptor instead.
+func (*Rule) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Rule) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Rule) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *Rule) GetPlacement() *PlacementPart {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+func (x *Rule) GetKeyspace() *KeyspacePart {
+	if x != nil {
+		return x.Keyspace
+	}
+	return nil
+}
+
+// PlacementPart is the rest of a kv.Rule.
+type PlacementPart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LeaderZones   []string               `protobuf:"bytes,1,rep,name=leader_zones,json=leaderZones,proto3" json:"leader_zones,omitempty"`
+	Zones         []string               `protobuf:"bytes,2,rep,name=zones,proto3" json:"zones,omitempty"`
+	Copies        uint32                 `protobuf:"varint,3,opt,name=copies,proto3" json:"copies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlacementPart) Reset() {
+	*x = PlacementPart{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlacementPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlacementPart) ProtoMessage() {}
+
+func (x *PlacementPart) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlacementPart.ProtoReflect.Descriptor instead.
+func (*PlacementPart) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PlacementPart) GetLeaderZones() []string {
+	if x != nil {
+		return x.LeaderZones
+	}
+	return nil
+}
+
+func (x *PlacementPart) GetZones() []string {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+func (x *PlacementPart) GetCopies() uint32 {
+	if x != nil {
+		return x.Copies
+	}
+	return 0
+}
+
+// KeyspacePart makes a prefix a keyspace.
+type KeyspacePart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Wanted        *kvpb.Keyspace         `protobuf:"bytes,1,opt,name=wanted,proto3" json:"wanted,omitempty"`        // what the descriptor of its shard is to say
+	Operation     uint64                 `protobuf:"varint,2,opt,name=operation,proto3" json:"operation,omitempty"` // that is running; 0 = none
+	Created       bool                   `protobuf:"varint,3,opt,name=created,proto3" json:"created,omitempty"`     // its shard has become a keyspace
+	Lift          bool                   `protobuf:"varint,4,opt,name=lift,proto3" json:"lift,omitempty"`           // its name or its prefix may have been used before
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyspacePart) Reset() {
+	*x = KeyspacePart{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyspacePart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyspacePart) ProtoMessage() {}
+
+func (x *KeyspacePart) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyspacePart.ProtoReflect.Descriptor instead.
+func (*KeyspacePart) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *KeyspacePart) GetWanted() *kvpb.Keyspace {
+	if x != nil {
+		return x.Wanted
+	}
+	return nil
+}
+
+func (x *KeyspacePart) GetOperation() uint64 {
+	if x != nil {
+		return x.Operation
+	}
+	return 0
+}
+
+func (x *KeyspacePart) GetCreated() bool {
+	if x != nil {
+		return x.Created
+	}
+	return false
+}
+
+func (x *KeyspacePart) GetLift() bool {
+	if x != nil {
+		return x.Lift
+	}
+	return false
+}
+
+// SetKeyspace creates or changes a keyspace. A placement of that name stays.
+type SetKeyspace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"` // empty = as it is
+	Wanted        *kvpb.Keyspace         `protobuf:"bytes,2,opt,name=wanted,proto3" json:"wanted,omitempty"` // without a stage: as it is, or open
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetKeyspace) Reset() {
+	*x = SetKeyspace{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetKeyspace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetKeyspace) ProtoMessage() {}
+
+func (x *SetKeyspace) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetKeyspace.ProtoReflect.Descriptor instead.
+func (*SetKeyspace) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *SetKeyspace) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *SetKeyspace) GetWanted() *kvpb.Keyspace {
+	if x != nil {
+		return x.Wanted
+	}
+	return nil
+}
+
+// DropKeyspace begins to delete a keyspace and its keys.
+type DropKeyspace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DropKeyspace) Reset() {
+	*x = DropKeyspace{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DropKeyspace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DropKeyspace) ProtoMessage() {}
+
+func (x *DropKeyspace) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DropKeyspace.ProtoReflect.Descriptor instead.
+func (*DropKeyspace) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DropKeyspace) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// SettleKeyspace ends the operation of a keyspace, unless something else is wanted by now.
+type SettleKeyspace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Wanted        *kvpb.Keyspace         `protobuf:"bytes,1,opt,name=wanted,proto3" json:"wanted,omitempty"`
+	Operation     uint64                 `protobuf:"varint,2,opt,name=operation,proto3" json:"operation,omitempty"`
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"` // why the shard does not become a keyspace
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SettleKeyspace) Reset() {
+	*x = SettleKeyspace{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SettleKeyspace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SettleKeyspace) ProtoMessage() {}
+
+func (x *SettleKeyspace) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SettleKeyspace.ProtoReflect.Descriptor instead.
+func (*SettleKeyspace) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SettleKeyspace) GetWanted() *kvpb.Keyspace {
+	if x != nil {
+		return x.Wanted
+	}
+	return nil
+}
+
+func (x *SettleKeyspace) GetOperation() uint64 {
+	if x != nil {
+		return x.Operation
+	}
+	return 0
+}
+
+func (x *SettleKeyspace) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // Grant is kv.Grant.
 type Grant struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -609,7 +990,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[1]
+	mi := &file_placement_metapb_meta_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +1002,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[1]
+	mi := &file_placement_metapb_meta_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +1015,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{1}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Grant) GetRole() TokenRole {
@@ -675,7 +1056,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[2]
+	mi := &file_placement_metapb_meta_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -687,7 +1068,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[2]
+	mi := &file_placement_metapb_meta_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -700,7 +1081,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{2}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Token) GetId() string {
@@ -772,7 +1153,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[3]
+	mi := &file_placement_metapb_meta_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -784,7 +1165,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[3]
+	mi := &file_placement_metapb_meta_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -797,7 +1178,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{3}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Settings) GetReplicationFactor() uint32 {
@@ -844,13 +1225,14 @@ type ClusterConfig struct {
 	MovesPerCluster   uint32                 `protobuf:"varint,11,opt,name=moves_per_cluster,json=movesPerCluster,proto3" json:"moves_per_cluster,omitempty"`
 	HistoryMs         int64                  `protobuf:"varint,12,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
 	BackupEveryMs     int64                  `protobuf:"varint,13,opt,name=backup_every_ms,json=backupEveryMs,proto3" json:"backup_every_ms,omitempty"`
+	AutoFinalize      bool                   `protobuf:"varint,14,opt,name=auto_finalize,json=autoFinalize,proto3" json:"auto_finalize,omitempty"` // from level 3 on
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ClusterConfig) Reset() {
 	*x = ClusterConfig{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[4]
+	mi := &file_placement_metapb_meta_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +1244,7 @@ func (x *ClusterConfig) String() string {
 func (*ClusterConfig) ProtoMessage() {}
 
 func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[4]
+	mi := &file_placement_metapb_meta_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +1257,7 @@ func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterConfig.ProtoReflect.Descriptor instead.
 func (*ClusterConfig) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{4}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClusterConfig) GetRevision() uint64 {
@@ -969,6 +1351,13 @@ func (x *ClusterConfig) GetBackupEveryMs() int64 {
 	return 0
 }
 
+func (x *ClusterConfig) GetAutoFinalize() bool {
+	if x != nil {
+		return x.AutoFinalize
+	}
+	return false
+}
+
 type Node struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Id              uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -990,7 +1379,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[5]
+	mi := &file_placement_metapb_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1391,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[5]
+	mi := &file_placement_metapb_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1404,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{5}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Node) GetId() uint64 {
@@ -1121,7 +1510,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[6]
+	mi := &file_placement_metapb_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1522,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[6]
+	mi := &file_placement_metapb_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1535,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{6}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Shard) GetCurrent() *kvpb.ShardDescriptor {
@@ -1215,7 +1604,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[7]
+	mi := &file_placement_metapb_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1616,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[7]
+	mi := &file_placement_metapb_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1629,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{7}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Move) GetShard() uint64 {
@@ -1308,7 +1697,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[8]
+	mi := &file_placement_metapb_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1709,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[8]
+	mi := &file_placement_metapb_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1722,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{8}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Split) GetShard() uint64 {
@@ -1404,7 +1793,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[9]
+	mi := &file_placement_metapb_meta_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1805,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[9]
+	mi := &file_placement_metapb_meta_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1818,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{9}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Merge) GetLeft() uint64 {
@@ -1517,7 +1906,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[10]
+	mi := &file_placement_metapb_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1529,7 +1918,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[10]
+	mi := &file_placement_metapb_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1542,7 +1931,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{10}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Recovery) GetShard() uint64 {
@@ -1592,7 +1981,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[11]
+	mi := &file_placement_metapb_meta_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1993,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[11]
+	mi := &file_placement_metapb_meta_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +2006,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{11}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Retired) GetShard() uint64 {
@@ -1663,7 +2052,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[12]
+	mi := &file_placement_metapb_meta_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +2064,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[12]
+	mi := &file_placement_metapb_meta_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +2077,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{12}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -1797,7 +2186,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[13]
+	mi := &file_placement_metapb_meta_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +2198,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[13]
+	mi := &file_placement_metapb_meta_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +2211,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{13}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -1879,7 +2268,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[14]
+	mi := &file_placement_metapb_meta_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1891,7 +2280,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[14]
+	mi := &file_placement_metapb_meta_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1904,7 +2293,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{14}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Segment) GetStart() []byte {
@@ -1945,7 +2334,7 @@ type Image struct {
 
 func (x *Image) Reset() {
 	*x = Image{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[15]
+	mi := &file_placement_metapb_meta_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2346,7 @@ func (x *Image) String() string {
 func (*Image) ProtoMessage() {}
 
 func (x *Image) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[15]
+	mi := &file_placement_metapb_meta_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2359,7 @@ func (x *Image) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Image.ProtoReflect.Descriptor instead.
 func (*Image) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{15}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Image) GetState() *State {
@@ -2059,6 +2448,11 @@ type Command struct {
 	//	*Command_AllowEntries
 	//	*Command_NoteBackup
 	//	*Command_RecoverShard
+	//	*Command_SetRule
+	//	*Command_DeleteRule
+	//	*Command_SetKeyspace
+	//	*Command_DropKeyspace
+	//	*Command_SettleKeyspace
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2066,7 +2460,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[16]
+	mi := &file_placement_metapb_meta_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2472,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[16]
+	mi := &file_placement_metapb_meta_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2485,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{16}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Command) GetFormat() uint32 {
@@ -2315,6 +2709,51 @@ func (x *Command) GetRecoverShard() *RecoverShard {
 	return nil
 }
 
+func (x *Command) GetSetRule() *SetRule {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetRule); ok {
+			return x.SetRule
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteRule() *DeleteRule {
+	if x != nil {
+		if x, ok := x.Body.(*Command_DeleteRule); ok {
+			return x.DeleteRule
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetKeyspace() *SetKeyspace {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetKeyspace); ok {
+			return x.SetKeyspace
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDropKeyspace() *DropKeyspace {
+	if x != nil {
+		if x, ok := x.Body.(*Command_DropKeyspace); ok {
+			return x.DropKeyspace
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSettleKeyspace() *SettleKeyspace {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SettleKeyspace); ok {
+			return x.SettleKeyspace
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -2411,6 +2850,26 @@ type Command_RecoverShard struct {
 	RecoverShard *RecoverShard `protobuf:"bytes,24,opt,name=recover_shard,json=recoverShard,proto3,oneof"`
 }
 
+type Command_SetRule struct {
+	SetRule *SetRule `protobuf:"bytes,25,opt,name=set_rule,json=setRule,proto3,oneof"` // from level 3 on
+}
+
+type Command_DeleteRule struct {
+	DeleteRule *DeleteRule `protobuf:"bytes,26,opt,name=delete_rule,json=deleteRule,proto3,oneof"` // likewise
+}
+
+type Command_SetKeyspace struct {
+	SetKeyspace *SetKeyspace `protobuf:"bytes,40,opt,name=set_keyspace,json=setKeyspace,proto3,oneof"` // from level 3 on, like the next two
+}
+
+type Command_DropKeyspace struct {
+	DropKeyspace *DropKeyspace `protobuf:"bytes,41,opt,name=drop_keyspace,json=dropKeyspace,proto3,oneof"`
+}
+
+type Command_SettleKeyspace struct {
+	SettleKeyspace *SettleKeyspace `protobuf:"bytes,42,opt,name=settle_keyspace,json=settleKeyspace,proto3,oneof"`
+}
+
 func (*Command_FoundCluster) isCommand_Body() {}
 
 func (*Command_RegisterNode) isCommand_Body() {}
@@ -2457,6 +2916,122 @@ func (*Command_NoteBackup) isCommand_Body() {}
 
 func (*Command_RecoverShard) isCommand_Body() {}
 
+func (*Command_SetRule) isCommand_Body() {}
+
+func (*Command_DeleteRule) isCommand_Body() {}
+
+func (*Command_SetKeyspace) isCommand_Body() {}
+
+func (*Command_DropKeyspace) isCommand_Body() {}
+
+func (*Command_SettleKeyspace) isCommand_Body() {}
+
+// SetRule adds a rule, or replaces the one with its name. A keyspace of that name stays.
+type SetRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Placement     *PlacementPart         `protobuf:"bytes,3,opt,name=placement,proto3" json:"placement,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRule) Reset() {
+	*x = SetRule{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRule) ProtoMessage() {}
+
+func (x *SetRule) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRule.ProtoReflect.Descriptor instead.
+func (*SetRule) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *SetRule) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetRule) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *SetRule) GetPlacement() *PlacementPart {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+// DeleteRule deletes a rule. A keyspace of that name stays.
+type DeleteRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteRule) Reset() {
+	*x = DeleteRule{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteRule) ProtoMessage() {}
+
+func (x *DeleteRule) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteRule.ProtoReflect.Descriptor instead.
+func (*DeleteRule) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *DeleteRule) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // NoteBackup records that a backup of all keys was completed, dated by the entry.
 type NoteBackup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2466,7 +3041,7 @@ type NoteBackup struct {
 
 func (x *NoteBackup) Reset() {
 	*x = NoteBackup{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[17]
+	mi := &file_placement_metapb_meta_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2478,7 +3053,7 @@ func (x *NoteBackup) String() string {
 func (*NoteBackup) ProtoMessage() {}
 
 func (x *NoteBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[17]
+	mi := &file_placement_metapb_meta_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2491,7 +3066,7 @@ func (x *NoteBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteBackup.ProtoReflect.Descriptor instead.
 func (*NoteBackup) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{17}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{25}
 }
 
 // CreateToken adds a token, dated by the entry.
@@ -2506,7 +3081,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[18]
+	mi := &file_placement_metapb_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2518,7 +3093,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[18]
+	mi := &file_placement_metapb_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2531,7 +3106,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{18}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -2568,7 +3143,7 @@ type RecoverCluster struct {
 
 func (x *RecoverCluster) Reset() {
 	*x = RecoverCluster{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[19]
+	mi := &file_placement_metapb_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2580,7 +3155,7 @@ func (x *RecoverCluster) String() string {
 func (*RecoverCluster) ProtoMessage() {}
 
 func (x *RecoverCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[19]
+	mi := &file_placement_metapb_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2593,7 +3168,7 @@ func (x *RecoverCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverCluster.ProtoReflect.Descriptor instead.
 func (*RecoverCluster) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{19}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecoverCluster) GetClusterId() string {
@@ -2629,7 +3204,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[20]
+	mi := &file_placement_metapb_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2641,7 +3216,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[20]
+	mi := &file_placement_metapb_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2654,7 +3229,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{20}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RecoverShard) GetShard() uint64 {
@@ -2688,7 +3263,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[21]
+	mi := &file_placement_metapb_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +3275,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[21]
+	mi := &file_placement_metapb_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +3288,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{21}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RevokeToken) GetId() string {
@@ -2733,7 +3308,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[22]
+	mi := &file_placement_metapb_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +3320,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[22]
+	mi := &file_placement_metapb_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +3333,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{22}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RemoveNode) GetNode() uint64 {
@@ -2782,7 +3357,7 @@ type BeginMove struct {
 
 func (x *BeginMove) Reset() {
 	*x = BeginMove{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[23]
+	mi := &file_placement_metapb_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +3369,7 @@ func (x *BeginMove) String() string {
 func (*BeginMove) ProtoMessage() {}
 
 func (x *BeginMove) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[23]
+	mi := &file_placement_metapb_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +3382,7 @@ func (x *BeginMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginMove.ProtoReflect.Descriptor instead.
 func (*BeginMove) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{23}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BeginMove) GetShard() uint64 {
@@ -2865,7 +3440,7 @@ type BeginSplit struct {
 
 func (x *BeginSplit) Reset() {
 	*x = BeginSplit{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[24]
+	mi := &file_placement_metapb_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +3452,7 @@ func (x *BeginSplit) String() string {
 func (*BeginSplit) ProtoMessage() {}
 
 func (x *BeginSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[24]
+	mi := &file_placement_metapb_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +3465,7 @@ func (x *BeginSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginSplit.ProtoReflect.Descriptor instead.
 func (*BeginSplit) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{24}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BeginSplit) GetShard() uint64 {
@@ -2940,7 +3515,7 @@ type EndSplit struct {
 
 func (x *EndSplit) Reset() {
 	*x = EndSplit{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[25]
+	mi := &file_placement_metapb_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2952,7 +3527,7 @@ func (x *EndSplit) String() string {
 func (*EndSplit) ProtoMessage() {}
 
 func (x *EndSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[25]
+	mi := &file_placement_metapb_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2965,7 +3540,7 @@ func (x *EndSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSplit.ProtoReflect.Descriptor instead.
 func (*EndSplit) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{25}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EndSplit) GetShard() uint64 {
@@ -3001,7 +3576,7 @@ type BeginMerge struct {
 
 func (x *BeginMerge) Reset() {
 	*x = BeginMerge{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[26]
+	mi := &file_placement_metapb_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3588,7 @@ func (x *BeginMerge) String() string {
 func (*BeginMerge) ProtoMessage() {}
 
 func (x *BeginMerge) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[26]
+	mi := &file_placement_metapb_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3601,7 @@ func (x *BeginMerge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginMerge.ProtoReflect.Descriptor instead.
 func (*BeginMerge) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{26}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BeginMerge) GetLeft() uint64 {
@@ -3071,7 +3646,7 @@ type AdvanceMerge struct {
 
 func (x *AdvanceMerge) Reset() {
 	*x = AdvanceMerge{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[27]
+	mi := &file_placement_metapb_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3083,7 +3658,7 @@ func (x *AdvanceMerge) String() string {
 func (*AdvanceMerge) ProtoMessage() {}
 
 func (x *AdvanceMerge) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[27]
+	mi := &file_placement_metapb_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3096,7 +3671,7 @@ func (x *AdvanceMerge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceMerge.ProtoReflect.Descriptor instead.
 func (*AdvanceMerge) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{27}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AdvanceMerge) GetLeft() uint64 {
@@ -3149,7 +3724,7 @@ type BeginRebalance struct {
 
 func (x *BeginRebalance) Reset() {
 	*x = BeginRebalance{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[28]
+	mi := &file_placement_metapb_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3161,7 +3736,7 @@ func (x *BeginRebalance) String() string {
 func (*BeginRebalance) ProtoMessage() {}
 
 func (x *BeginRebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[28]
+	mi := &file_placement_metapb_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3174,7 +3749,7 @@ func (x *BeginRebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRebalance.ProtoReflect.Descriptor instead.
 func (*BeginRebalance) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{28}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{36}
 }
 
 type EndOperation struct {
@@ -3188,7 +3763,7 @@ type EndOperation struct {
 
 func (x *EndOperation) Reset() {
 	*x = EndOperation{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[29]
+	mi := &file_placement_metapb_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3200,7 +3775,7 @@ func (x *EndOperation) String() string {
 func (*EndOperation) ProtoMessage() {}
 
 func (x *EndOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[29]
+	mi := &file_placement_metapb_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3213,7 +3788,7 @@ func (x *EndOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndOperation.ProtoReflect.Descriptor instead.
 func (*EndOperation) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{29}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *EndOperation) GetId() uint64 {
@@ -3246,7 +3821,7 @@ type AppendEvents struct {
 
 func (x *AppendEvents) Reset() {
 	*x = AppendEvents{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[30]
+	mi := &file_placement_metapb_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3258,7 +3833,7 @@ func (x *AppendEvents) String() string {
 func (*AppendEvents) ProtoMessage() {}
 
 func (x *AppendEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[30]
+	mi := &file_placement_metapb_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3271,7 +3846,7 @@ func (x *AppendEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEvents.ProtoReflect.Descriptor instead.
 func (*AppendEvents) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{30}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AppendEvents) GetEvents() []*Event {
@@ -3294,7 +3869,7 @@ type FoundCluster struct {
 
 func (x *FoundCluster) Reset() {
 	*x = FoundCluster{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[31]
+	mi := &file_placement_metapb_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3306,7 +3881,7 @@ func (x *FoundCluster) String() string {
 func (*FoundCluster) ProtoMessage() {}
 
 func (x *FoundCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[31]
+	mi := &file_placement_metapb_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3319,7 +3894,7 @@ func (x *FoundCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundCluster.ProtoReflect.Descriptor instead.
 func (*FoundCluster) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{31}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FoundCluster) GetClusterId() string {
@@ -3360,7 +3935,7 @@ type AllowEntries struct {
 
 func (x *AllowEntries) Reset() {
 	*x = AllowEntries{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[32]
+	mi := &file_placement_metapb_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3372,7 +3947,7 @@ func (x *AllowEntries) String() string {
 func (*AllowEntries) ProtoMessage() {}
 
 func (x *AllowEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[32]
+	mi := &file_placement_metapb_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3385,7 +3960,7 @@ func (x *AllowEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowEntries.ProtoReflect.Descriptor instead.
 func (*AllowEntries) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{32}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AllowEntries) GetFormat() uint32 {
@@ -3406,7 +3981,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[33]
+	mi := &file_placement_metapb_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3418,7 +3993,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[33]
+	mi := &file_placement_metapb_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3431,7 +4006,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{33}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RegisterNode) GetClusterId() string {
@@ -3458,7 +4033,7 @@ type SetNodeState struct {
 
 func (x *SetNodeState) Reset() {
 	*x = SetNodeState{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[34]
+	mi := &file_placement_metapb_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3470,7 +4045,7 @@ func (x *SetNodeState) String() string {
 func (*SetNodeState) ProtoMessage() {}
 
 func (x *SetNodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[34]
+	mi := &file_placement_metapb_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3483,7 +4058,7 @@ func (x *SetNodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeState.ProtoReflect.Descriptor instead.
 func (*SetNodeState) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{34}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetNodeState) GetNode() uint64 {
@@ -3511,7 +4086,7 @@ type CreateShards struct {
 
 func (x *CreateShards) Reset() {
 	*x = CreateShards{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[35]
+	mi := &file_placement_metapb_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3523,7 +4098,7 @@ func (x *CreateShards) String() string {
 func (*CreateShards) ProtoMessage() {}
 
 func (x *CreateShards) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[35]
+	mi := &file_placement_metapb_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3536,7 +4111,7 @@ func (x *CreateShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateShards.ProtoReflect.Descriptor instead.
 func (*CreateShards) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{35}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CreateShards) GetShards() []*kvpb.ShardDescriptor {
@@ -3557,7 +4132,7 @@ type ReportDescriptors struct {
 
 func (x *ReportDescriptors) Reset() {
 	*x = ReportDescriptors{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[36]
+	mi := &file_placement_metapb_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +4144,7 @@ func (x *ReportDescriptors) String() string {
 func (*ReportDescriptors) ProtoMessage() {}
 
 func (x *ReportDescriptors) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[36]
+	mi := &file_placement_metapb_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +4157,7 @@ func (x *ReportDescriptors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDescriptors.ProtoReflect.Descriptor instead.
 func (*ReportDescriptors) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{36}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReportDescriptors) GetReports() []*DescriptorReport {
@@ -3602,7 +4177,7 @@ type DescriptorReport struct {
 
 func (x *DescriptorReport) Reset() {
 	*x = DescriptorReport{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[37]
+	mi := &file_placement_metapb_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3614,7 +4189,7 @@ func (x *DescriptorReport) String() string {
 func (*DescriptorReport) ProtoMessage() {}
 
 func (x *DescriptorReport) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[37]
+	mi := &file_placement_metapb_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3627,7 +4202,7 @@ func (x *DescriptorReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescriptorReport.ProtoReflect.Descriptor instead.
 func (*DescriptorReport) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{37}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DescriptorReport) GetShard() *kvpb.ShardDescriptor {
@@ -3654,7 +4229,7 @@ type AllocateShards struct {
 
 func (x *AllocateShards) Reset() {
 	*x = AllocateShards{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[38]
+	mi := &file_placement_metapb_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3666,7 +4241,7 @@ func (x *AllocateShards) String() string {
 func (*AllocateShards) ProtoMessage() {}
 
 func (x *AllocateShards) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[38]
+	mi := &file_placement_metapb_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3679,7 +4254,7 @@ func (x *AllocateShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateShards.ProtoReflect.Descriptor instead.
 func (*AllocateShards) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{38}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AllocateShards) GetCount() uint32 {
@@ -3707,7 +4282,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[39]
+	mi := &file_placement_metapb_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3719,7 +4294,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[39]
+	mi := &file_placement_metapb_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3732,7 +4307,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{39}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Result) GetError() *kvpb.WireError {
@@ -3813,7 +4388,7 @@ type Introduction struct {
 
 func (x *Introduction) Reset() {
 	*x = Introduction{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[40]
+	mi := &file_placement_metapb_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3825,7 +4400,7 @@ func (x *Introduction) String() string {
 func (*Introduction) ProtoMessage() {}
 
 func (x *Introduction) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[40]
+	mi := &file_placement_metapb_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3838,7 +4413,7 @@ func (x *Introduction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Introduction.ProtoReflect.Descriptor instead.
 func (*Introduction) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{40}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Introduction) GetNode() uint64 {
@@ -3894,7 +4469,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[41]
+	mi := &file_placement_metapb_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3906,7 +4481,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[41]
+	mi := &file_placement_metapb_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3919,7 +4494,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{41}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *JoinRequest) GetClusterId() string {
@@ -3957,7 +4532,7 @@ type JoinAnswer struct {
 
 func (x *JoinAnswer) Reset() {
 	*x = JoinAnswer{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[42]
+	mi := &file_placement_metapb_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3969,7 +4544,7 @@ func (x *JoinAnswer) String() string {
 func (*JoinAnswer) ProtoMessage() {}
 
 func (x *JoinAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[42]
+	mi := &file_placement_metapb_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3982,7 +4557,7 @@ func (x *JoinAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinAnswer.ProtoReflect.Descriptor instead.
 func (*JoinAnswer) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{42}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *JoinAnswer) GetRegistered() bool {
@@ -4037,7 +4612,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[43]
+	mi := &file_placement_metapb_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4049,7 +4624,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[43]
+	mi := &file_placement_metapb_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4062,7 +4637,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{43}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *NodeAddress) GetNode() uint64 {
@@ -4088,15 +4663,20 @@ type NodeReport struct {
 	DiskFreeBytes int64                  `protobuf:"varint,4,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	ClockMs       int64                  `protobuf:"varint,5,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"` // the node's clock when it made the report, since the Unix epoch
 	// via is the node that passes the report on, if this one cannot reach the meta leader.
-	Via           uint64 `protobuf:"fixed64,6,opt,name=via,proto3" json:"via,omitempty"`
-	EntryFormat   uint32 `protobuf:"varint,7,opt,name=entry_format,json=entryFormat,proto3" json:"entry_format,omitempty"` // the newest kv.EntryFormat that the node knows
+	Via           uint64      `protobuf:"fixed64,6,opt,name=via,proto3" json:"via,omitempty"`
+	EntryFormat   uint32      `protobuf:"varint,7,opt,name=entry_format,json=entryFormat,proto3" json:"entry_format,omitempty"`          // the newest kv.EntryFormat that the node knows
+	Problems      []*Problem  `protobuf:"bytes,20,rep,name=problems,proto3" json:"problems,omitempty"`                                   // of the node as a whole
+	RestartingMs  int64       `protobuf:"varint,21,opt,name=restarting_ms,json=restartingMs,proto3" json:"restarting_ms,omitempty"`      // for how long it has failed soon after each start; 0 = it has not
+	BrokenLinks   []uint64    `protobuf:"fixed64,23,rep,packed,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // the nodes that it reaches only through others
+	SlowDiskMs    int64       `protobuf:"varint,24,opt,name=slow_disk_ms,json=slowDiskMs,proto3" json:"slow_disk_ms,omitempty"`          // how long a write to its log takes, if far longer than on other nodes
+	Disk          *DiskReport `protobuf:"bytes,30,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[44]
+	mi := &file_placement_metapb_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4108,7 +4688,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[44]
+	mi := &file_placement_metapb_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4121,7 +4701,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{44}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *NodeReport) GetNode() uint64 {
@@ -4173,6 +4753,126 @@ func (x *NodeReport) GetEntryFormat() uint32 {
 	return 0
 }
 
+func (x *NodeReport) GetProblems() []*Problem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *NodeReport) GetRestartingMs() int64 {
+	if x != nil {
+		return x.RestartingMs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetBrokenLinks() []uint64 {
+	if x != nil {
+		return x.BrokenLinks
+	}
+	return nil
+}
+
+func (x *NodeReport) GetSlowDiskMs() int64 {
+	if x != nil {
+		return x.SlowDiskMs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetDisk() *DiskReport {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+// DiskReport is a kv.DiskUse.
+type DiskReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Live          int64                  `protobuf:"varint,1,opt,name=live,proto3" json:"live,omitempty"`
+	History       int64                  `protobuf:"varint,2,opt,name=history,proto3" json:"history,omitempty"`
+	Logs          int64                  `protobuf:"varint,3,opt,name=logs,proto3" json:"logs,omitempty"`
+	Reclaimable   int64                  `protobuf:"varint,4,opt,name=reclaimable,proto3" json:"reclaimable,omitempty"`
+	Size          int64                  `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
+	Full          bool                   `protobuf:"varint,6,opt,name=full,proto3" json:"full,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskReport) Reset() {
+	*x = DiskReport{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskReport) ProtoMessage() {}
+
+func (x *DiskReport) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskReport.ProtoReflect.Descriptor instead.
+func (*DiskReport) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *DiskReport) GetLive() int64 {
+	if x != nil {
+		return x.Live
+	}
+	return 0
+}
+
+func (x *DiskReport) GetHistory() int64 {
+	if x != nil {
+		return x.History
+	}
+	return 0
+}
+
+func (x *DiskReport) GetLogs() int64 {
+	if x != nil {
+		return x.Logs
+	}
+	return 0
+}
+
+func (x *DiskReport) GetReclaimable() int64 {
+	if x != nil {
+		return x.Reclaimable
+	}
+	return 0
+}
+
+func (x *DiskReport) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *DiskReport) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
 type ReplicaReport struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Shard        uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -4204,7 +4904,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[45]
+	mi := &file_placement_metapb_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4216,7 +4916,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[45]
+	mi := &file_placement_metapb_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4229,7 +4929,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{45}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReplicaReport) GetShard() uint64 {
@@ -4396,7 +5096,7 @@ type ReportAnswer struct {
 
 func (x *ReportAnswer) Reset() {
 	*x = ReportAnswer{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[46]
+	mi := &file_placement_metapb_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4408,7 +5108,7 @@ func (x *ReportAnswer) String() string {
 func (*ReportAnswer) ProtoMessage() {}
 
 func (x *ReportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[46]
+	mi := &file_placement_metapb_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4421,7 +5121,7 @@ func (x *ReportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAnswer.ProtoReflect.Descriptor instead.
 func (*ReportAnswer) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{46}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReportAnswer) GetAccepted() bool {
@@ -4455,7 +5155,7 @@ type AdminRequest struct {
 
 func (x *AdminRequest) Reset() {
 	*x = AdminRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[47]
+	mi := &file_placement_metapb_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4467,7 +5167,7 @@ func (x *AdminRequest) String() string {
 func (*AdminRequest) ProtoMessage() {}
 
 func (x *AdminRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[47]
+	mi := &file_placement_metapb_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4480,7 +5180,7 @@ func (x *AdminRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRequest.ProtoReflect.Descriptor instead.
 func (*AdminRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{47}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AdminRequest) GetBody() isAdminRequest_Body {
@@ -4574,14 +5274,15 @@ type ShardRequest struct {
 	ByLoad        bool                    `protobuf:"varint,7,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
 	Right         *kvpb.ShardDescriptor   `protobuf:"bytes,8,opt,name=right,proto3" json:"right,omitempty"` // ABSORB; RECOVER: the shard as the meta shard knows it
 	FrozenIndex   uint64                  `protobuf:"varint,9,opt,name=frozen_index,json=frozenIndex,proto3" json:"frozen_index,omitempty"`
-	Empty         bool                    `protobuf:"varint,10,opt,name=empty,proto3" json:"empty,omitempty"` // RECOVER
+	Empty         bool                    `protobuf:"varint,10,opt,name=empty,proto3" json:"empty,omitempty"`      // RECOVER
+	Keyspace      *kvpb.Keyspace          `protobuf:"bytes,40,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // KEYSPACE
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardRequest) Reset() {
 	*x = ShardRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[48]
+	mi := &file_placement_metapb_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4593,7 +5294,7 @@ func (x *ShardRequest) String() string {
 func (*ShardRequest) ProtoMessage() {}
 
 func (x *ShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[48]
+	mi := &file_placement_metapb_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4606,7 +5307,7 @@ func (x *ShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRequest.ProtoReflect.Descriptor instead.
 func (*ShardRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{48}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ShardRequest) GetAction() ShardAction {
@@ -4679,6 +5380,13 @@ func (x *ShardRequest) GetEmpty() bool {
 	return false
 }
 
+func (x *ShardRequest) GetKeyspace() *kvpb.Keyspace {
+	if x != nil {
+		return x.Keyspace
+	}
+	return nil
+}
+
 // ControlRequest is one of httpd.Admin's methods, passed on to the meta leader.
 type ControlRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4693,13 +5401,15 @@ type ControlRequest struct {
 	CreateToken   *CreateToken           `protobuf:"bytes,9,opt,name=create_token,json=createToken,proto3" json:"create_token,omitempty"`
 	Token         string                 `protobuf:"bytes,10,opt,name=token,proto3" json:"token,omitempty"` // id
 	Empty         bool                   `protobuf:"varint,11,opt,name=empty,proto3" json:"empty,omitempty"`
+	Rule          *SetRule               `protobuf:"bytes,12,opt,name=rule,proto3" json:"rule,omitempty"`         // to delete one, only its name
+	Keyspace      *SetKeyspace           `protobuf:"bytes,40,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // to drop one, only its name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ControlRequest) Reset() {
 	*x = ControlRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[49]
+	mi := &file_placement_metapb_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4711,7 +5421,7 @@ func (x *ControlRequest) String() string {
 func (*ControlRequest) ProtoMessage() {}
 
 func (x *ControlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[49]
+	mi := &file_placement_metapb_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4724,7 +5434,7 @@ func (x *ControlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlRequest.ProtoReflect.Descriptor instead.
 func (*ControlRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{49}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ControlRequest) GetMethod() string {
@@ -4804,6 +5514,20 @@ func (x *ControlRequest) GetEmpty() bool {
 	return false
 }
 
+func (x *ControlRequest) GetRule() *SetRule {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *ControlRequest) GetKeyspace() *SetKeyspace {
+	if x != nil {
+		return x.Keyspace
+	}
+	return nil
+}
+
 type ControlAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Operation     *Operation             `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
@@ -4819,7 +5543,7 @@ type ControlAnswer struct {
 
 func (x *ControlAnswer) Reset() {
 	*x = ControlAnswer{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[50]
+	mi := &file_placement_metapb_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4831,7 +5555,7 @@ func (x *ControlAnswer) String() string {
 func (*ControlAnswer) ProtoMessage() {}
 
 func (x *ControlAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[50]
+	mi := &file_placement_metapb_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4844,7 +5568,7 @@ func (x *ControlAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlAnswer.ProtoReflect.Descriptor instead.
 func (*ControlAnswer) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{50}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ControlAnswer) GetOperation() *Operation {
@@ -4907,7 +5631,7 @@ type Remains struct {
 
 func (x *Remains) Reset() {
 	*x = Remains{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[51]
+	mi := &file_placement_metapb_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4919,7 +5643,7 @@ func (x *Remains) String() string {
 func (*Remains) ProtoMessage() {}
 
 func (x *Remains) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[51]
+	mi := &file_placement_metapb_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4932,7 +5656,7 @@ func (x *Remains) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remains.ProtoReflect.Descriptor instead.
 func (*Remains) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{51}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Remains) GetNode() uint64 {
@@ -4961,7 +5685,7 @@ type RemainingReplica struct {
 
 func (x *RemainingReplica) Reset() {
 	*x = RemainingReplica{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[52]
+	mi := &file_placement_metapb_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4973,7 +5697,7 @@ func (x *RemainingReplica) String() string {
 func (*RemainingReplica) ProtoMessage() {}
 
 func (x *RemainingReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[52]
+	mi := &file_placement_metapb_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4986,7 +5710,7 @@ func (x *RemainingReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemainingReplica.ProtoReflect.Descriptor instead.
 func (*RemainingReplica) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{52}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RemainingReplica) GetNode() uint64 {
@@ -5032,7 +5756,7 @@ type PlannedStep struct {
 
 func (x *PlannedStep) Reset() {
 	*x = PlannedStep{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[53]
+	mi := &file_placement_metapb_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5044,7 +5768,7 @@ func (x *PlannedStep) String() string {
 func (*PlannedStep) ProtoMessage() {}
 
 func (x *PlannedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[53]
+	mi := &file_placement_metapb_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5057,7 +5781,7 @@ func (x *PlannedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedStep.ProtoReflect.Descriptor instead.
 func (*PlannedStep) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{53}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PlannedStep) GetKind() string {
@@ -5119,7 +5843,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[54]
+	mi := &file_placement_metapb_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5131,7 +5855,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[54]
+	mi := &file_placement_metapb_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5144,7 +5868,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{54}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Problem) GetCode() string {
@@ -5211,7 +5935,7 @@ type SummaryRequest struct {
 
 func (x *SummaryRequest) Reset() {
 	*x = SummaryRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[55]
+	mi := &file_placement_metapb_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5223,7 +5947,7 @@ func (x *SummaryRequest) String() string {
 func (*SummaryRequest) ProtoMessage() {}
 
 func (x *SummaryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[55]
+	mi := &file_placement_metapb_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5236,7 +5960,7 @@ func (x *SummaryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummaryRequest.ProtoReflect.Descriptor instead.
 func (*SummaryRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{55}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{64}
 }
 
 type TransferRequest struct {
@@ -5249,7 +5973,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[56]
+	mi := &file_placement_metapb_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5261,7 +5985,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[56]
+	mi := &file_placement_metapb_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5274,7 +5998,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{56}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TransferRequest) GetShard() uint64 {
@@ -5303,7 +6027,7 @@ type AdminAnswer struct {
 
 func (x *AdminAnswer) Reset() {
 	*x = AdminAnswer{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[57]
+	mi := &file_placement_metapb_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5315,7 +6039,7 @@ func (x *AdminAnswer) String() string {
 func (*AdminAnswer) ProtoMessage() {}
 
 func (x *AdminAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[57]
+	mi := &file_placement_metapb_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5328,7 +6052,7 @@ func (x *AdminAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminAnswer.ProtoReflect.Descriptor instead.
 func (*AdminAnswer) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{57}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AdminAnswer) GetSummary() *Summary {
@@ -5369,7 +6093,7 @@ type Summary struct {
 
 func (x *Summary) Reset() {
 	*x = Summary{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[58]
+	mi := &file_placement_metapb_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5381,7 +6105,7 @@ func (x *Summary) String() string {
 func (*Summary) ProtoMessage() {}
 
 func (x *Summary) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[58]
+	mi := &file_placement_metapb_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5394,7 +6118,7 @@ func (x *Summary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Summary.ProtoReflect.Descriptor instead.
 func (*Summary) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{58}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Summary) GetNodes() []*NodeHealth {
@@ -5416,7 +6140,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[59]
+	mi := &file_placement_metapb_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5428,7 +6152,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[59]
+	mi := &file_placement_metapb_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5441,7 +6165,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{59}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *NodeHealth) GetReport() *NodeReport {
@@ -5476,7 +6200,7 @@ var File_placement_metapb_meta_proto protoreflect.FileDescriptor
 
 const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x1bplacement/metapb/meta.proto\x12\x11quorate.placement\x1a\x10kv/kvpb/kv.proto\"\xc6\a\n" +
+	"\x1bplacement/metapb/meta.proto\x12\x11quorate.placement\x1a\x10kv/kvpb/kv.proto\"\xa0\b\n" +
 	"\x05State\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x127\n" +
@@ -5506,7 +6230,32 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\tbackup_ms\x18\x14 \x01(\x03R\bbackupMs\x12;\n" +
 	"\n" +
 	"recoveries\x18\x15 \x03(\v2\x1b.quorate.placement.RecoveryR\n" +
-	"recoveries\"e\n" +
+	"recoveries\x12-\n" +
+	"\x05rules\x18\x16 \x03(\v2\x17.quorate.placement.RuleR\x05rules\x12)\n" +
+	"\x10keyspace_dropped\x18( \x01(\bR\x0fkeyspaceDropped\"\xaf\x01\n" +
+	"\x04Rule\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12>\n" +
+	"\tplacement\x18\x03 \x01(\v2 .quorate.placement.PlacementPartR\tplacement\x12;\n" +
+	"\bkeyspace\x18\x04 \x01(\v2\x1f.quorate.placement.KeyspacePartR\bkeyspace\"`\n" +
+	"\rPlacementPart\x12!\n" +
+	"\fleader_zones\x18\x01 \x03(\tR\vleaderZones\x12\x14\n" +
+	"\x05zones\x18\x02 \x03(\tR\x05zones\x12\x16\n" +
+	"\x06copies\x18\x03 \x01(\rR\x06copies\"\x88\x01\n" +
+	"\fKeyspacePart\x12,\n" +
+	"\x06wanted\x18\x01 \x01(\v2\x14.quorate.kv.KeyspaceR\x06wanted\x12\x1c\n" +
+	"\toperation\x18\x02 \x01(\x04R\toperation\x12\x18\n" +
+	"\acreated\x18\x03 \x01(\bR\acreated\x12\x12\n" +
+	"\x04lift\x18\x04 \x01(\bR\x04lift\"S\n" +
+	"\vSetKeyspace\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12,\n" +
+	"\x06wanted\x18\x02 \x01(\v2\x14.quorate.kv.KeyspaceR\x06wanted\"\"\n" +
+	"\fDropKeyspace\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"r\n" +
+	"\x0eSettleKeyspace\x12,\n" +
+	"\x06wanted\x18\x01 \x01(\v2\x14.quorate.kv.KeyspaceR\x06wanted\x12\x1c\n" +
+	"\toperation\x18\x02 \x01(\x04R\toperation\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"e\n" +
 	"\x05Grant\x120\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x1c.quorate.placement.TokenRoleR\x04role\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x12\n" +
@@ -5526,7 +6275,7 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\x12replication_factor\x18\x01 \x01(\rR\x11replicationFactor\x12%\n" +
 	"\x0eexpected_nodes\x18\x02 \x01(\rR\rexpectedNodes\x12!\n" +
 	"\fsplit_points\x18\x03 \x03(\fR\vsplitPoints\x128\n" +
-	"\x06config\x18\x04 \x01(\v2 .quorate.placement.ClusterConfigR\x06config\"\xe1\x03\n" +
+	"\x06config\x18\x04 \x01(\v2 .quorate.placement.ClusterConfigR\x06config\"\x86\x04\n" +
 	"\rClusterConfig\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12-\n" +
 	"\x12replication_factor\x18\x02 \x01(\rR\x11replicationFactor\x12\"\n" +
@@ -5546,7 +6295,8 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\x11moves_per_cluster\x18\v \x01(\rR\x0fmovesPerCluster\x12\x1d\n" +
 	"\n" +
 	"history_ms\x18\f \x01(\x03R\thistoryMs\x12&\n" +
-	"\x0fbackup_every_ms\x18\r \x01(\x03R\rbackupEveryMs\"\x88\x03\n" +
+	"\x0fbackup_every_ms\x18\r \x01(\x03R\rbackupEveryMs\x12#\n" +
+	"\rauto_finalize\x18\x0e \x01(\bR\fautoFinalize\"\x88\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -5650,7 +6400,7 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\fconfig_index\x18\x05 \x01(\x04R\vconfigIndex\x12!\n" +
 	"\flast_version\x18\x06 \x01(\x06R\vlastVersion\x12\x18\n" +
 	"\aceiling\x18\a \x01(\x06R\aceiling\x12\x15\n" +
-	"\x06now_ms\x18\b \x01(\x03R\x05nowMs\"\xff\f\n" +
+	"\x06now_ms\x18\b \x01(\x03R\x05nowMs\"\xd5\x0f\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12F\n" +
 	"\rfound_cluster\x18\x02 \x01(\v2\x1f.quorate.placement.FoundClusterH\x00R\ffoundCluster\x12F\n" +
@@ -5683,8 +6433,21 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\rallow_entries\x18\x16 \x01(\v2\x1f.quorate.placement.AllowEntriesH\x00R\fallowEntries\x12@\n" +
 	"\vnote_backup\x18\x17 \x01(\v2\x1d.quorate.placement.NoteBackupH\x00R\n" +
 	"noteBackup\x12F\n" +
-	"\rrecover_shard\x18\x18 \x01(\v2\x1f.quorate.placement.RecoverShardH\x00R\frecoverShardB\x06\n" +
-	"\x04body\"\f\n" +
+	"\rrecover_shard\x18\x18 \x01(\v2\x1f.quorate.placement.RecoverShardH\x00R\frecoverShard\x127\n" +
+	"\bset_rule\x18\x19 \x01(\v2\x1a.quorate.placement.SetRuleH\x00R\asetRule\x12@\n" +
+	"\vdelete_rule\x18\x1a \x01(\v2\x1d.quorate.placement.DeleteRuleH\x00R\n" +
+	"deleteRule\x12C\n" +
+	"\fset_keyspace\x18( \x01(\v2\x1e.quorate.placement.SetKeyspaceH\x00R\vsetKeyspace\x12F\n" +
+	"\rdrop_keyspace\x18) \x01(\v2\x1f.quorate.placement.DropKeyspaceH\x00R\fdropKeyspace\x12L\n" +
+	"\x0fsettle_keyspace\x18* \x01(\v2!.quorate.placement.SettleKeyspaceH\x00R\x0esettleKeyspaceB\x06\n" +
+	"\x04body\"u\n" +
+	"\aSetRule\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12>\n" +
+	"\tplacement\x18\x03 \x01(\v2 .quorate.placement.PlacementPartR\tplacement\" \n" +
+	"\n" +
+	"DeleteRule\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\f\n" +
 	"\n" +
 	"NoteBackup\"r\n" +
 	"\vCreateToken\x12.\n" +
@@ -5807,7 +6570,7 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\taddresses\x18\x06 \x03(\v2\x1e.quorate.placement.NodeAddressR\taddresses\"D\n" +
 	"\vNodeAddress\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12!\n" +
-	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\"\xf5\x01\n" +
+	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\"\xca\x03\n" +
 	"\n" +
 	"NodeReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12<\n" +
@@ -5817,7 +6580,21 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\x0fdisk_free_bytes\x18\x04 \x01(\x03R\rdiskFreeBytes\x12\x19\n" +
 	"\bclock_ms\x18\x05 \x01(\x03R\aclockMs\x12\x10\n" +
 	"\x03via\x18\x06 \x01(\x06R\x03via\x12!\n" +
-	"\fentry_format\x18\a \x01(\rR\ventryFormat\"\xb0\x05\n" +
+	"\fentry_format\x18\a \x01(\rR\ventryFormat\x126\n" +
+	"\bproblems\x18\x14 \x03(\v2\x1a.quorate.placement.ProblemR\bproblems\x12#\n" +
+	"\rrestarting_ms\x18\x15 \x01(\x03R\frestartingMs\x12!\n" +
+	"\fbroken_links\x18\x17 \x03(\x06R\vbrokenLinks\x12 \n" +
+	"\fslow_disk_ms\x18\x18 \x01(\x03R\n" +
+	"slowDiskMs\x121\n" +
+	"\x04disk\x18\x1e \x01(\v2\x1d.quorate.placement.DiskReportR\x04disk\"\x98\x01\n" +
+	"\n" +
+	"DiskReport\x12\x12\n" +
+	"\x04live\x18\x01 \x01(\x03R\x04live\x12\x18\n" +
+	"\ahistory\x18\x02 \x01(\x03R\ahistory\x12\x12\n" +
+	"\x04logs\x18\x03 \x01(\x03R\x04logs\x12 \n" +
+	"\vreclaimable\x18\x04 \x01(\x03R\vreclaimable\x12\x12\n" +
+	"\x04size\x18\x05 \x01(\x03R\x04size\x12\x12\n" +
+	"\x04full\x18\x06 \x01(\bR\x04full\"\xb0\x05\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
@@ -5856,7 +6633,7 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\x05shard\x18\x03 \x01(\v2\x1f.quorate.placement.ShardRequestH\x00R\x05shard\x12=\n" +
 	"\acontrol\x18\x04 \x01(\v2!.quorate.placement.ControlRequestH\x00R\acontrol\x12\x17\n" +
 	"\apass_on\x18\x05 \x01(\bR\x06passOnB\x06\n" +
-	"\x04body\"\xe0\x02\n" +
+	"\x04body\"\x92\x03\n" +
 	"\fShardRequest\x126\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1e.quorate.placement.ShardActionR\x06action\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x125\n" +
@@ -5870,7 +6647,8 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\x05right\x18\b \x01(\v2\x1b.quorate.kv.ShardDescriptorR\x05right\x12!\n" +
 	"\ffrozen_index\x18\t \x01(\x04R\vfrozenIndex\x12\x14\n" +
 	"\x05empty\x18\n" +
-	" \x01(\bR\x05empty\"\xbd\x02\n" +
+	" \x01(\bR\x05empty\x120\n" +
+	"\bkeyspace\x18( \x01(\v2\x14.quorate.kv.KeyspaceR\bkeyspace\"\xa9\x03\n" +
 	"\x0eControlRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\x06R\x04node\x12\x0e\n" +
@@ -5883,7 +6661,9 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\fcreate_token\x18\t \x01(\v2\x1e.quorate.placement.CreateTokenR\vcreateToken\x12\x14\n" +
 	"\x05token\x18\n" +
 	" \x01(\tR\x05token\x12\x14\n" +
-	"\x05empty\x18\v \x01(\bR\x05empty\"\x97\x03\n" +
+	"\x05empty\x18\v \x01(\bR\x05empty\x12.\n" +
+	"\x04rule\x18\f \x01(\v2\x1a.quorate.placement.SetRuleR\x04rule\x12:\n" +
+	"\bkeyspace\x18( \x01(\v2\x1e.quorate.placement.SetKeyspaceR\bkeyspace\"\x97\x03\n" +
 	"\rControlAnswer\x12:\n" +
 	"\toperation\x18\x01 \x01(\v2\x1c.quorate.placement.OperationR\toperation\x12<\n" +
 	"\n" +
@@ -5951,7 +6731,7 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"ShardState\x12\x15\n" +
 	"\x11SHARD_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eSHARD_CREATING\x10\x01\x12\x10\n" +
-	"\fSHARD_ACTIVE\x10\x02*\xca\x01\n" +
+	"\fSHARD_ACTIVE\x10\x02*\xd9\x01\n" +
 	"\n" +
 	"MoveReason\x12\x14\n" +
 	"\x10MOVE_UNSPECIFIED\x10\x00\x12\r\n" +
@@ -5966,7 +6746,8 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\fMOVE_ORDERED\x10\b\x12\x11\n" +
 	"\rMOVE_LEFTOVER\x10\t\x12\x0f\n" +
 	"\vMOVE_FAILED\x10\n" +
-	"*\x98\x01\n" +
+	"\x12\r\n" +
+	"\tMOVE_RULE\x10\v*\x98\x01\n" +
 	"\n" +
 	"MergeStage\x12\x15\n" +
 	"\x11MERGE_UNSPECIFIED\x10\x00\x12\x12\n" +
@@ -5975,7 +6756,7 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\fMERGE_FROZEN\x10\x03\x12\x12\n" +
 	"\x0eMERGE_REFUSING\x10\x04\x12\x14\n" +
 	"\x10MERGE_UNFREEZING\x10\x05\x12\x0f\n" +
-	"\vMERGE_ENDED\x10\x06*\xf7\x01\n" +
+	"\vMERGE_ENDED\x10\x06*\x8b\x02\n" +
 	"\vShardAction\x12\x11\n" +
 	"\rSHARD_NOTHING\x10\x00\x12\x16\n" +
 	"\x12SHARD_ADD_NONVOTER\x10\x01\x12\x11\n" +
@@ -5989,7 +6770,8 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\x0eSHARD_UNFREEZE\x10\t\x12\x10\n" +
 	"\fSHARD_FROZEN\x10\n" +
 	"\x12\x11\n" +
-	"\rSHARD_RECOVER\x10\vB0Z.github.com/quorate-db/quorate/placement/metapbb\x06proto3"
+	"\rSHARD_RECOVER\x10\v\x12\x12\n" +
+	"\x0eSHARD_KEYSPACE\x10\fB0Z.github.com/quorate-db/quorate/placement/metapbb\x06proto3"
 
 var (
 	file_placement_metapb_meta_proto_rawDescOnce sync.Once
@@ -6004,7 +6786,7 @@ func file_placement_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_placement_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_placement_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_placement_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_placement_metapb_meta_proto_goTypes = []any{
 	(TokenRole)(0),                 // 0: quorate.placement.TokenRole
 	(NodeState)(0),                 // 1: quorate.placement.NodeState
@@ -6013,172 +6795,199 @@ var file_placement_metapb_meta_proto_goTypes = []any{
 	(MergeStage)(0),                // 4: quorate.placement.MergeStage
 	(ShardAction)(0),               // 5: quorate.placement.ShardAction
 	(*State)(nil),                  // 6: quorate.placement.State
-	(*Grant)(nil),                  // 7: quorate.placement.Grant
-	(*Token)(nil),                  // 8: quorate.placement.Token
-	(*Settings)(nil),               // 9: quorate.placement.Settings
-	(*ClusterConfig)(nil),          // 10: quorate.placement.ClusterConfig
-	(*Node)(nil),                   // 11: quorate.placement.Node
-	(*Shard)(nil),                  // 12: quorate.placement.Shard
-	(*Move)(nil),                   // 13: quorate.placement.Move
-	(*Split)(nil),                  // 14: quorate.placement.Split
-	(*Merge)(nil),                  // 15: quorate.placement.Merge
-	(*Recovery)(nil),               // 16: quorate.placement.Recovery
-	(*Retired)(nil),                // 17: quorate.placement.Retired
-	(*Operation)(nil),              // 18: quorate.placement.Operation
-	(*Event)(nil),                  // 19: quorate.placement.Event
-	(*Segment)(nil),                // 20: quorate.placement.Segment
-	(*Image)(nil),                  // 21: quorate.placement.Image
-	(*Command)(nil),                // 22: quorate.placement.Command
-	(*NoteBackup)(nil),             // 23: quorate.placement.NoteBackup
-	(*CreateToken)(nil),            // 24: quorate.placement.CreateToken
-	(*RecoverCluster)(nil),         // 25: quorate.placement.RecoverCluster
-	(*RecoverShard)(nil),           // 26: quorate.placement.RecoverShard
-	(*RevokeToken)(nil),            // 27: quorate.placement.RevokeToken
-	(*RemoveNode)(nil),             // 28: quorate.placement.RemoveNode
-	(*BeginMove)(nil),              // 29: quorate.placement.BeginMove
-	(*BeginSplit)(nil),             // 30: quorate.placement.BeginSplit
-	(*EndSplit)(nil),               // 31: quorate.placement.EndSplit
-	(*BeginMerge)(nil),             // 32: quorate.placement.BeginMerge
-	(*AdvanceMerge)(nil),           // 33: quorate.placement.AdvanceMerge
-	(*BeginRebalance)(nil),         // 34: quorate.placement.BeginRebalance
-	(*EndOperation)(nil),           // 35: quorate.placement.EndOperation
-	(*AppendEvents)(nil),           // 36: quorate.placement.AppendEvents
-	(*FoundCluster)(nil),           // 37: quorate.placement.FoundCluster
-	(*AllowEntries)(nil),           // 38: quorate.placement.AllowEntries
-	(*RegisterNode)(nil),           // 39: quorate.placement.RegisterNode
-	(*SetNodeState)(nil),           // 40: quorate.placement.SetNodeState
-	(*CreateShards)(nil),           // 41: quorate.placement.CreateShards
-	(*ReportDescriptors)(nil),      // 42: quorate.placement.ReportDescriptors
-	(*DescriptorReport)(nil),       // 43: quorate.placement.DescriptorReport
-	(*AllocateShards)(nil),         // 44: quorate.placement.AllocateShards
-	(*Result)(nil),                 // 45: quorate.placement.Result
-	(*Introduction)(nil),           // 46: quorate.placement.Introduction
-	(*JoinRequest)(nil),            // 47: quorate.placement.JoinRequest
-	(*JoinAnswer)(nil),             // 48: quorate.placement.JoinAnswer
-	(*NodeAddress)(nil),            // 49: quorate.placement.NodeAddress
-	(*NodeReport)(nil),             // 50: quorate.placement.NodeReport
-	(*ReplicaReport)(nil),          // 51: quorate.placement.ReplicaReport
-	(*ReportAnswer)(nil),           // 52: quorate.placement.ReportAnswer
-	(*AdminRequest)(nil),           // 53: quorate.placement.AdminRequest
-	(*ShardRequest)(nil),           // 54: quorate.placement.ShardRequest
-	(*ControlRequest)(nil),         // 55: quorate.placement.ControlRequest
-	(*ControlAnswer)(nil),          // 56: quorate.placement.ControlAnswer
-	(*Remains)(nil),                // 57: quorate.placement.Remains
-	(*RemainingReplica)(nil),       // 58: quorate.placement.RemainingReplica
-	(*PlannedStep)(nil),            // 59: quorate.placement.PlannedStep
-	(*Problem)(nil),                // 60: quorate.placement.Problem
-	(*SummaryRequest)(nil),         // 61: quorate.placement.SummaryRequest
-	(*TransferRequest)(nil),        // 62: quorate.placement.TransferRequest
-	(*AdminAnswer)(nil),            // 63: quorate.placement.AdminAnswer
-	(*Summary)(nil),                // 64: quorate.placement.Summary
-	(*NodeHealth)(nil),             // 65: quorate.placement.NodeHealth
-	(*kvpb.ShardDescriptor)(nil),   // 66: quorate.kv.ShardDescriptor
-	(*kvpb.ReplicaDescriptor)(nil), // 67: quorate.kv.ReplicaDescriptor
-	(*kvpb.WireError)(nil),         // 68: quorate.kv.WireError
+	(*Rule)(nil),                   // 7: quorate.placement.Rule
+	(*PlacementPart)(nil),          // 8: quorate.placement.PlacementPart
+	(*KeyspacePart)(nil),           // 9: quorate.placement.KeyspacePart
+	(*SetKeyspace)(nil),            // 10: quorate.placement.SetKeyspace
+	(*DropKeyspace)(nil),           // 11: quorate.placement.DropKeyspace
+	(*SettleKeyspace)(nil),         // 12: quorate.placement.SettleKeyspace
+	(*Grant)(nil),                  // 13: quorate.placement.Grant
+	(*Token)(nil),                  // 14: quorate.placement.Token
+	(*Settings)(nil),               // 15: quorate.placement.Settings
+	(*ClusterConfig)(nil),          // 16: quorate.placement.ClusterConfig
+	(*Node)(nil),                   // 17: quorate.placement.Node
+	(*Shard)(nil),                  // 18: quorate.placement.Shard
+	(*Move)(nil),                   // 19: quorate.placement.Move
+	(*Split)(nil),                  // 20: quorate.placement.Split
+	(*Merge)(nil),                  // 21: quorate.placement.Merge
+	(*Recovery)(nil),               // 22: quorate.placement.Recovery
+	(*Retired)(nil),                // 23: quorate.placement.Retired
+	(*Operation)(nil),              // 24: quorate.placement.Operation
+	(*Event)(nil),                  // 25: quorate.placement.Event
+	(*Segment)(nil),                // 26: quorate.placement.Segment
+	(*Image)(nil),                  // 27: quorate.placement.Image
+	(*Command)(nil),                // 28: quorate.placement.Command
+	(*SetRule)(nil),                // 29: quorate.placement.SetRule
+	(*DeleteRule)(nil),             // 30: quorate.placement.DeleteRule
+	(*NoteBackup)(nil),             // 31: quorate.placement.NoteBackup
+	(*CreateToken)(nil),            // 32: quorate.placement.CreateToken
+	(*RecoverCluster)(nil),         // 33: quorate.placement.RecoverCluster
+	(*RecoverShard)(nil),           // 34: quorate.placement.RecoverShard
+	(*RevokeToken)(nil),            // 35: quorate.placement.RevokeToken
+	(*RemoveNode)(nil),             // 36: quorate.placement.RemoveNode
+	(*BeginMove)(nil),              // 37: quorate.placement.BeginMove
+	(*BeginSplit)(nil),             // 38: quorate.placement.BeginSplit
+	(*EndSplit)(nil),               // 39: quorate.placement.EndSplit
+	(*BeginMerge)(nil),             // 40: quorate.placement.BeginMerge
+	(*AdvanceMerge)(nil),           // 41: quorate.placement.AdvanceMerge
+	(*BeginRebalance)(nil),         // 42: quorate.placement.BeginRebalance
+	(*EndOperation)(nil),           // 43: quorate.placement.EndOperation
+	(*AppendEvents)(nil),           // 44: quorate.placement.AppendEvents
+	(*FoundCluster)(nil),           // 45: quorate.placement.FoundCluster
+	(*AllowEntries)(nil),           // 46: quorate.placement.AllowEntries
+	(*RegisterNode)(nil),           // 47: quorate.placement.RegisterNode
+	(*SetNodeState)(nil),           // 48: quorate.placement.SetNodeState
+	(*CreateShards)(nil),           // 49: quorate.placement.CreateShards
+	(*ReportDescriptors)(nil),      // 50: quorate.placement.ReportDescriptors
+	(*DescriptorReport)(nil),       // 51: quorate.placement.DescriptorReport
+	(*AllocateShards)(nil),         // 52: quorate.placement.AllocateShards
+	(*Result)(nil),                 // 53: quorate.placement.Result
+	(*Introduction)(nil),           // 54: quorate.placement.Introduction
+	(*JoinRequest)(nil),            // 55: quorate.placement.JoinRequest
+	(*JoinAnswer)(nil),             // 56: quorate.placement.JoinAnswer
+	(*NodeAddress)(nil),            // 57: quorate.placement.NodeAddress
+	(*NodeReport)(nil),             // 58: quorate.placement.NodeReport
+	(*DiskReport)(nil),             // 59: quorate.placement.DiskReport
+	(*ReplicaReport)(nil),          // 60: quorate.placement.ReplicaReport
+	(*ReportAnswer)(nil),           // 61: quorate.placement.ReportAnswer
+	(*AdminRequest)(nil),           // 62: quorate.placement.AdminRequest
+	(*ShardRequest)(nil),           // 63: quorate.placement.ShardRequest
+	(*ControlRequest)(nil),         // 64: quorate.placement.ControlRequest
+	(*ControlAnswer)(nil),          // 65: quorate.placement.ControlAnswer
+	(*Remains)(nil),                // 66: quorate.placement.Remains
+	(*RemainingReplica)(nil),       // 67: quorate.placement.RemainingReplica
+	(*PlannedStep)(nil),            // 68: quorate.placement.PlannedStep
+	(*Problem)(nil),                // 69: quorate.placement.Problem
+	(*SummaryRequest)(nil),         // 70: quorate.placement.SummaryRequest
+	(*TransferRequest)(nil),        // 71: quorate.placement.TransferRequest
+	(*AdminAnswer)(nil),            // 72: quorate.placement.AdminAnswer
+	(*Summary)(nil),                // 73: quorate.placement.Summary
+	(*NodeHealth)(nil),             // 74: quorate.placement.NodeHealth
+	(*kvpb.Keyspace)(nil),          // 75: quorate.kv.Keyspace
+	(*kvpb.ShardDescriptor)(nil),   // 76: quorate.kv.ShardDescriptor
+	(*kvpb.ReplicaDescriptor)(nil), // 77: quorate.kv.ReplicaDescriptor
+	(*kvpb.WireError)(nil),         // 78: quorate.kv.WireError
 }
 var file_placement_metapb_meta_proto_depIdxs = []int32{
-	9,  // 0: quorate.placement.State.settings:type_name -> quorate.placement.Settings
-	11, // 1: quorate.placement.State.nodes:type_name -> quorate.placement.Node
-	12, // 2: quorate.placement.State.shards:type_name -> quorate.placement.Shard
-	20, // 3: quorate.placement.State.segments:type_name -> quorate.placement.Segment
-	10, // 4: quorate.placement.State.config:type_name -> quorate.placement.ClusterConfig
-	13, // 5: quorate.placement.State.moves:type_name -> quorate.placement.Move
-	14, // 6: quorate.placement.State.splits:type_name -> quorate.placement.Split
-	15, // 7: quorate.placement.State.merges:type_name -> quorate.placement.Merge
-	17, // 8: quorate.placement.State.retired:type_name -> quorate.placement.Retired
-	18, // 9: quorate.placement.State.operations:type_name -> quorate.placement.Operation
-	19, // 10: quorate.placement.State.events:type_name -> quorate.placement.Event
-	8,  // 11: quorate.placement.State.tokens:type_name -> quorate.placement.Token
-	16, // 12: quorate.placement.State.recoveries:type_name -> quorate.placement.Recovery
-	0,  // 13: quorate.placement.Grant.role:type_name -> quorate.placement.TokenRole
-	7,  // 14: quorate.placement.Token.grants:type_name -> quorate.placement.Grant
-	10, // 15: quorate.placement.Settings.config:type_name -> quorate.placement.ClusterConfig
-	1,  // 16: quorate.placement.Node.state:type_name -> quorate.placement.NodeState
-	66, // 17: quorate.placement.Shard.current:type_name -> quorate.kv.ShardDescriptor
-	2,  // 18: quorate.placement.Shard.state:type_name -> quorate.placement.ShardState
-	66, // 19: quorate.placement.Shard.initial:type_name -> quorate.kv.ShardDescriptor
-	67, // 20: quorate.placement.Move.add:type_name -> quorate.kv.ReplicaDescriptor
-	67, // 21: quorate.placement.Move.remove:type_name -> quorate.kv.ReplicaDescriptor
-	3,  // 22: quorate.placement.Move.reason:type_name -> quorate.placement.MoveReason
-	4,  // 23: quorate.placement.Merge.stage:type_name -> quorate.placement.MergeStage
-	6,  // 24: quorate.placement.Image.state:type_name -> quorate.placement.State
-	37, // 25: quorate.placement.Command.found_cluster:type_name -> quorate.placement.FoundCluster
-	39, // 26: quorate.placement.Command.register_node:type_name -> quorate.placement.RegisterNode
-	40, // 27: quorate.placement.Command.set_node_state:type_name -> quorate.placement.SetNodeState
-	41, // 28: quorate.placement.Command.create_shards:type_name -> quorate.placement.CreateShards
-	42, // 29: quorate.placement.Command.report_descriptors:type_name -> quorate.placement.ReportDescriptors
-	44, // 30: quorate.placement.Command.allocate_shards:type_name -> quorate.placement.AllocateShards
-	10, // 31: quorate.placement.Command.set_config:type_name -> quorate.placement.ClusterConfig
-	28, // 32: quorate.placement.Command.remove_node:type_name -> quorate.placement.RemoveNode
-	29, // 33: quorate.placement.Command.begin_move:type_name -> quorate.placement.BeginMove
-	13, // 34: quorate.placement.Command.cancel_move:type_name -> quorate.placement.Move
-	30, // 35: quorate.placement.Command.begin_split:type_name -> quorate.placement.BeginSplit
-	31, // 36: quorate.placement.Command.end_split:type_name -> quorate.placement.EndSplit
-	32, // 37: quorate.placement.Command.begin_merge:type_name -> quorate.placement.BeginMerge
-	33, // 38: quorate.placement.Command.advance_merge:type_name -> quorate.placement.AdvanceMerge
-	34, // 39: quorate.placement.Command.begin_rebalance:type_name -> quorate.placement.BeginRebalance
-	35, // 40: quorate.placement.Command.end_operation:type_name -> quorate.placement.EndOperation
-	36, // 41: quorate.placement.Command.append_events:type_name -> quorate.placement.AppendEvents
-	24, // 42: quorate.placement.Command.create_token:type_name -> quorate.placement.CreateToken
-	27, // 43: quorate.placement.Command.revoke_token:type_name -> quorate.placement.RevokeToken
-	25, // 44: quorate.placement.Command.recover_cluster:type_name -> quorate.placement.RecoverCluster
-	38, // 45: quorate.placement.Command.allow_entries:type_name -> quorate.placement.AllowEntries
-	23, // 46: quorate.placement.Command.note_backup:type_name -> quorate.placement.NoteBackup
-	26, // 47: quorate.placement.Command.recover_shard:type_name -> quorate.placement.RecoverShard
-	8,  // 48: quorate.placement.CreateToken.token:type_name -> quorate.placement.Token
-	43, // 49: quorate.placement.RecoverCluster.shards:type_name -> quorate.placement.DescriptorReport
-	3,  // 50: quorate.placement.BeginMove.reason:type_name -> quorate.placement.MoveReason
-	4,  // 51: quorate.placement.AdvanceMerge.from:type_name -> quorate.placement.MergeStage
-	4,  // 52: quorate.placement.AdvanceMerge.to:type_name -> quorate.placement.MergeStage
-	19, // 53: quorate.placement.AppendEvents.events:type_name -> quorate.placement.Event
-	9,  // 54: quorate.placement.FoundCluster.settings:type_name -> quorate.placement.Settings
-	11, // 55: quorate.placement.FoundCluster.founder:type_name -> quorate.placement.Node
-	11, // 56: quorate.placement.RegisterNode.node:type_name -> quorate.placement.Node
-	1,  // 57: quorate.placement.SetNodeState.state:type_name -> quorate.placement.NodeState
-	66, // 58: quorate.placement.CreateShards.shards:type_name -> quorate.kv.ShardDescriptor
-	43, // 59: quorate.placement.ReportDescriptors.reports:type_name -> quorate.placement.DescriptorReport
-	66, // 60: quorate.placement.DescriptorReport.shard:type_name -> quorate.kv.ShardDescriptor
-	68, // 61: quorate.placement.Result.error:type_name -> quorate.kv.WireError
-	11, // 62: quorate.placement.Result.node:type_name -> quorate.placement.Node
-	18, // 63: quorate.placement.Result.operation:type_name -> quorate.placement.Operation
-	10, // 64: quorate.placement.Result.config:type_name -> quorate.placement.ClusterConfig
-	13, // 65: quorate.placement.Result.move:type_name -> quorate.placement.Move
-	14, // 66: quorate.placement.Result.split:type_name -> quorate.placement.Split
-	8,  // 67: quorate.placement.Result.token:type_name -> quorate.placement.Token
-	11, // 68: quorate.placement.Introduction.self:type_name -> quorate.placement.Node
-	11, // 69: quorate.placement.JoinRequest.node:type_name -> quorate.placement.Node
-	11, // 70: quorate.placement.JoinAnswer.node:type_name -> quorate.placement.Node
-	49, // 71: quorate.placement.JoinAnswer.addresses:type_name -> quorate.placement.NodeAddress
-	51, // 72: quorate.placement.NodeReport.replicas:type_name -> quorate.placement.ReplicaReport
-	43, // 73: quorate.placement.ReplicaReport.leads:type_name -> quorate.placement.DescriptorReport
-	60, // 74: quorate.placement.ReplicaReport.problem:type_name -> quorate.placement.Problem
-	61, // 75: quorate.placement.AdminRequest.summary:type_name -> quorate.placement.SummaryRequest
-	62, // 76: quorate.placement.AdminRequest.transfer:type_name -> quorate.placement.TransferRequest
-	54, // 77: quorate.placement.AdminRequest.shard:type_name -> quorate.placement.ShardRequest
-	55, // 78: quorate.placement.AdminRequest.control:type_name -> quorate.placement.ControlRequest
-	5,  // 79: quorate.placement.ShardRequest.action:type_name -> quorate.placement.ShardAction
-	67, // 80: quorate.placement.ShardRequest.server:type_name -> quorate.kv.ReplicaDescriptor
-	66, // 81: quorate.placement.ShardRequest.right:type_name -> quorate.kv.ShardDescriptor
-	10, // 82: quorate.placement.ControlRequest.config:type_name -> quorate.placement.ClusterConfig
-	24, // 83: quorate.placement.ControlRequest.create_token:type_name -> quorate.placement.CreateToken
-	18, // 84: quorate.placement.ControlAnswer.operation:type_name -> quorate.placement.Operation
-	18, // 85: quorate.placement.ControlAnswer.operations:type_name -> quorate.placement.Operation
-	59, // 86: quorate.placement.ControlAnswer.steps:type_name -> quorate.placement.PlannedStep
-	60, // 87: quorate.placement.ControlAnswer.problems:type_name -> quorate.placement.Problem
-	10, // 88: quorate.placement.ControlAnswer.config:type_name -> quorate.placement.ClusterConfig
-	8,  // 89: quorate.placement.ControlAnswer.token:type_name -> quorate.placement.Token
-	57, // 90: quorate.placement.ControlAnswer.remains:type_name -> quorate.placement.Remains
-	58, // 91: quorate.placement.Remains.replicas:type_name -> quorate.placement.RemainingReplica
-	64, // 92: quorate.placement.AdminAnswer.summary:type_name -> quorate.placement.Summary
-	67, // 93: quorate.placement.AdminAnswer.members:type_name -> quorate.kv.ReplicaDescriptor
-	56, // 94: quorate.placement.AdminAnswer.control:type_name -> quorate.placement.ControlAnswer
-	65, // 95: quorate.placement.Summary.nodes:type_name -> quorate.placement.NodeHealth
-	50, // 96: quorate.placement.NodeHealth.report:type_name -> quorate.placement.NodeReport
-	97, // [97:97] is the sub-list for method output_type
-	97, // [97:97] is the sub-list for method input_type
-	97, // [97:97] is the sub-list for extension type_name
-	97, // [97:97] is the sub-list for extension extendee
-	0,  // [0:97] is the sub-list for field type_name
+	15,  // 0: quorate.placement.State.settings:type_name -> quorate.placement.Settings
+	17,  // 1: quorate.placement.State.nodes:type_name -> quorate.placement.Node
+	18,  // 2: quorate.placement.State.shards:type_name -> quorate.placement.Shard
+	26,  // 3: quorate.placement.State.segments:type_name -> quorate.placement.Segment
+	16,  // 4: quorate.placement.State.config:type_name -> quorate.placement.ClusterConfig
+	19,  // 5: quorate.placement.State.moves:type_name -> quorate.placement.Move
+	20,  // 6: quorate.placement.State.splits:type_name -> quorate.placement.Split
+	21,  // 7: quorate.placement.State.merges:type_name -> quorate.placement.Merge
+	23,  // 8: quorate.placement.State.retired:type_name -> quorate.placement.Retired
+	24,  // 9: quorate.placement.State.operations:type_name -> quorate.placement.Operation
+	25,  // 10: quorate.placement.State.events:type_name -> quorate.placement.Event
+	14,  // 11: quorate.placement.State.tokens:type_name -> quorate.placement.Token
+	22,  // 12: quorate.placement.State.recoveries:type_name -> quorate.placement.Recovery
+	7,   // 13: quorate.placement.State.rules:type_name -> quorate.placement.Rule
+	8,   // 14: quorate.placement.Rule.placement:type_name -> quorate.placement.PlacementPart
+	9,   // 15: quorate.placement.Rule.keyspace:type_name -> quorate.placement.KeyspacePart
+	75,  // 16: quorate.placement.KeyspacePart.wanted:type_name -> quorate.kv.Keyspace
+	75,  // 17: quorate.placement.SetKeyspace.wanted:type_name -> quorate.kv.Keyspace
+	75,  // 18: quorate.placement.SettleKeyspace.wanted:type_name -> quorate.kv.Keyspace
+	0,   // 19: quorate.placement.Grant.role:type_name -> quorate.placement.TokenRole
+	13,  // 20: quorate.placement.Token.grants:type_name -> quorate.placement.Grant
+	16,  // 21: quorate.placement.Settings.config:type_name -> quorate.placement.ClusterConfig
+	1,   // 22: quorate.placement.Node.state:type_name -> quorate.placement.NodeState
+	76,  // 23: quorate.placement.Shard.current:type_name -> quorate.kv.ShardDescriptor
+	2,   // 24: quorate.placement.Shard.state:type_name -> quorate.placement.ShardState
+	76,  // 25: quorate.placement.Shard.initial:type_name -> quorate.kv.ShardDescriptor
+	77,  // 26: quorate.placement.Move.add:type_name -> quorate.kv.ReplicaDescriptor
+	77,  // 27: quorate.placement.Move.remove:type_name -> quorate.kv.ReplicaDescriptor
+	3,   // 28: quorate.placement.Move.reason:type_name -> quorate.placement.MoveReason
+	4,   // 29: quorate.placement.Merge.stage:type_name -> quorate.placement.MergeStage
+	6,   // 30: quorate.placement.Image.state:type_name -> quorate.placement.State
+	45,  // 31: quorate.placement.Command.found_cluster:type_name -> quorate.placement.FoundCluster
+	47,  // 32: quorate.placement.Command.register_node:type_name -> quorate.placement.RegisterNode
+	48,  // 33: quorate.placement.Command.set_node_state:type_name -> quorate.placement.SetNodeState
+	49,  // 34: quorate.placement.Command.create_shards:type_name -> quorate.placement.CreateShards
+	50,  // 35: quorate.placement.Command.report_descriptors:type_name -> quorate.placement.ReportDescriptors
+	52,  // 36: quorate.placement.Command.allocate_shards:type_name -> quorate.placement.AllocateShards
+	16,  // 37: quorate.placement.Command.set_config:type_name -> quorate.placement.ClusterConfig
+	36,  // 38: quorate.placement.Command.remove_node:type_name -> quorate.placement.RemoveNode
+	37,  // 39: quorate.placement.Command.begin_move:type_name -> quorate.placement.BeginMove
+	19,  // 40: quorate.placement.Command.cancel_move:type_name -> quorate.placement.Move
+	38,  // 41: quorate.placement.Command.begin_split:type_name -> quorate.placement.BeginSplit
+	39,  // 42: quorate.placement.Command.end_split:type_name -> quorate.placement.EndSplit
+	40,  // 43: quorate.placement.Command.begin_merge:type_name -> quorate.placement.BeginMerge
+	41,  // 44: quorate.placement.Command.advance_merge:type_name -> quorate.placement.AdvanceMerge
+	42,  // 45: quorate.placement.Command.begin_rebalance:type_name -> quorate.placement.BeginRebalance
+	43,  // 46: quorate.placement.Command.end_operation:type_name -> quorate.placement.EndOperation
+	44,  // 47: quorate.placement.Command.append_events:type_name -> quorate.placement.AppendEvents
+	32,  // 48: quorate.placement.Command.create_token:type_name -> quorate.placement.CreateToken
+	35,  // 49: quorate.placement.Command.revoke_token:type_name -> quorate.placement.RevokeToken
+	33,  // 50: quorate.placement.Command.recover_cluster:type_name -> quorate.placement.RecoverCluster
+	46,  // 51: quorate.placement.Command.allow_entries:type_name -> quorate.placement.AllowEntries
+	31,  // 52: quorate.placement.Command.note_backup:type_name -> quorate.placement.NoteBackup
+	34,  // 53: quorate.placement.Command.recover_shard:type_name -> quorate.placement.RecoverShard
+	29,  // 54: quorate.placement.Command.set_rule:type_name -> quorate.placement.SetRule
+	30,  // 55: quorate.placement.Command.delete_rule:type_name -> quorate.placement.DeleteRule
+	10,  // 56: quorate.placement.Command.set_keyspace:type_name -> quorate.placement.SetKeyspace
+	11,  // 57: quorate.placement.Command.drop_keyspace:type_name -> quorate.placement.DropKeyspace
+	12,  // 58: quorate.placement.Command.settle_keyspace:type_name -> quorate.placement.SettleKeyspace
+	8,   // 59: quorate.placement.SetRule.placement:type_name -> quorate.placement.PlacementPart
+	14,  // 60: quorate.placement.CreateToken.token:type_name -> quorate.placement.Token
+	51,  // 61: quorate.placement.RecoverCluster.shards:type_name -> quorate.placement.DescriptorReport
+	3,   // 62: quorate.placement.BeginMove.reason:type_name -> quorate.placement.MoveReason
+	4,   // 63: quorate.placement.AdvanceMerge.from:type_name -> quorate.placement.MergeStage
+	4,   // 64: quorate.placement.AdvanceMerge.to:type_name -> quorate.placement.MergeStage
+	25,  // 65: quorate.placement.AppendEvents.events:type_name -> quorate.placement.Event
+	15,  // 66: quorate.placement.FoundCluster.settings:type_name -> quorate.placement.Settings
+	17,  // 67: quorate.placement.FoundCluster.founder:type_name -> quorate.placement.Node
+	17,  // 68: quorate.placement.RegisterNode.node:type_name -> quorate.placement.Node
+	1,   // 69: quorate.placement.SetNodeState.state:type_name -> quorate.placement.NodeState
+	76,  // 70: quorate.placement.CreateShards.shards:type_name -> quorate.kv.ShardDescriptor
+	51,  // 71: quorate.placement.ReportDescriptors.reports:type_name -> quorate.placement.DescriptorReport
+	76,  // 72: quorate.placement.DescriptorReport.shard:type_name -> quorate.kv.ShardDescriptor
+	78,  // 73: quorate.placement.Result.error:type_name -> quorate.kv.WireError
+	17,  // 74: quorate.placement.Result.node:type_name -> quorate.placement.Node
+	24,  // 75: quorate.placement.Result.operation:type_name -> quorate.placement.Operation
+	16,  // 76: quorate.placement.Result.config:type_name -> quorate.placement.ClusterConfig
+	19,  // 77: quorate.placement.Result.move:type_name -> quorate.placement.Move
+	20,  // 78: quorate.placement.Result.split:type_name -> quorate.placement.Split
+	14,  // 79: quorate.placement.Result.token:type_name -> quorate.placement.Token
+	17,  // 80: quorate.placement.Introduction.self:type_name -> quorate.placement.Node
+	17,  // 81: quorate.placement.JoinRequest.node:type_name -> quorate.placement.Node
+	17,  // 82: quorate.placement.JoinAnswer.node:type_name -> quorate.placement.Node
+	57,  // 83: quorate.placement.JoinAnswer.addresses:type_name -> quorate.placement.NodeAddress
+	60,  // 84: quorate.placement.NodeReport.replicas:type_name -> quorate.placement.ReplicaReport
+	69,  // 85: quorate.placement.NodeReport.problems:type_name -> quorate.placement.Problem
+	59,  // 86: quorate.placement.NodeReport.disk:type_name -> quorate.placement.DiskReport
+	51,  // 87: quorate.placement.ReplicaReport.leads:type_name -> quorate.placement.DescriptorReport
+	69,  // 88: quorate.placement.ReplicaReport.problem:type_name -> quorate.placement.Problem
+	70,  // 89: quorate.placement.AdminRequest.summary:type_name -> quorate.placement.SummaryRequest
+	71,  // 90: quorate.placement.AdminRequest.transfer:type_name -> quorate.placement.TransferRequest
+	63,  // 91: quorate.placement.AdminRequest.shard:type_name -> quorate.placement.ShardRequest
+	64,  // 92: quorate.placement.AdminRequest.control:type_name -> quorate.placement.ControlRequest
+	5,   // 93: quorate.placement.ShardRequest.action:type_name -> quorate.placement.ShardAction
+	77,  // 94: quorate.placement.ShardRequest.server:type_name -> quorate.kv.ReplicaDescriptor
+	76,  // 95: quorate.placement.ShardRequest.right:type_name -> quorate.kv.ShardDescriptor
+	75,  // 96: quorate.placement.ShardRequest.keyspace:type_name -> quorate.kv.Keyspace
+	16,  // 97: quorate.placement.ControlRequest.config:type_name -> quorate.placement.ClusterConfig
+	32,  // 98: quorate.placement.ControlRequest.create_token:type_name -> quorate.placement.CreateToken
+	29,  // 99: quorate.placement.ControlRequest.rule:type_name -> quorate.placement.SetRule
+	10,  // 100: quorate.placement.ControlRequest.keyspace:type_name -> quorate.placement.SetKeyspace
+	24,  // 101: quorate.placement.ControlAnswer.operation:type_name -> quorate.placement.Operation
+	24,  // 102: quorate.placement.ControlAnswer.operations:type_name -> quorate.placement.Operation
+	68,  // 103: quorate.placement.ControlAnswer.steps:type_name -> quorate.placement.PlannedStep
+	69,  // 104: quorate.placement.ControlAnswer.problems:type_name -> quorate.placement.Problem
+	16,  // 105: quorate.placement.ControlAnswer.config:type_name -> quorate.placement.ClusterConfig
+	14,  // 106: quorate.placement.ControlAnswer.token:type_name -> quorate.placement.Token
+	66,  // 107: quorate.placement.ControlAnswer.remains:type_name -> quorate.placement.Remains
+	67,  // 108: quorate.placement.Remains.replicas:type_name -> quorate.placement.RemainingReplica
+	73,  // 109: quorate.placement.AdminAnswer.summary:type_name -> quorate.placement.Summary
+	77,  // 110: quorate.placement.AdminAnswer.members:type_name -> quorate.kv.ReplicaDescriptor
+	65,  // 111: quorate.placement.AdminAnswer.control:type_name -> quorate.placement.ControlAnswer
+	74,  // 112: quorate.placement.Summary.nodes:type_name -> quorate.placement.NodeHealth
+	58,  // 113: quorate.placement.NodeHealth.report:type_name -> quorate.placement.NodeReport
+	114, // [114:114] is the sub-list for method output_type
+	114, // [114:114] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_placement_metapb_meta_proto_init() }
@@ -6186,7 +6995,7 @@ func file_placement_metapb_meta_proto_init() {
 	if File_placement_metapb_meta_proto != nil {
 		return
 	}
-	file_placement_metapb_meta_proto_msgTypes[16].OneofWrappers = []any{
+	file_placement_metapb_meta_proto_msgTypes[22].OneofWrappers = []any{
 		(*Command_FoundCluster)(nil),
 		(*Command_RegisterNode)(nil),
 		(*Command_SetNodeState)(nil),
@@ -6210,8 +7019,13 @@ func file_placement_metapb_meta_proto_init() {
 		(*Command_AllowEntries)(nil),
 		(*Command_NoteBackup)(nil),
 		(*Command_RecoverShard)(nil),
+		(*Command_SetRule)(nil),
+		(*Command_DeleteRule)(nil),
+		(*Command_SetKeyspace)(nil),
+		(*Command_DropKeyspace)(nil),
+		(*Command_SettleKeyspace)(nil),
 	}
-	file_placement_metapb_meta_proto_msgTypes[47].OneofWrappers = []any{
+	file_placement_metapb_meta_proto_msgTypes[56].OneofWrappers = []any{
 		(*AdminRequest_Summary)(nil),
 		(*AdminRequest_Transfer)(nil),
 		(*AdminRequest_Shard)(nil),
@@ -6223,7 +7037,7 @@ func file_placement_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_placement_metapb_meta_proto_rawDesc), len(file_placement_metapb_meta_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   60,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -11,7 +11,8 @@ import (
 // Found founds a cluster.
 func Found(cluster string, rf uint32, founder *metapb.Node) *metapb.Command {
 	return &metapb.Command{Body: &metapb.Command_FoundCluster{FoundCluster: &metapb.FoundCluster{
-		ClusterId: cluster, Settings: &metapb.Settings{ReplicationFactor: rf, ExpectedNodes: 1}, Founder: founder}}}
+		ClusterId: cluster, Settings: &metapb.Settings{ReplicationFactor: rf, ExpectedNodes: 1}, Founder: founder,
+		EntryFormat: uint32(kv.LevelNewest)}}}
 }
 
 // Register registers a node, or updates it.

@@ -22,7 +22,8 @@ func (v *clusterView) balancing() bool {
 	return v.cfg.AutoBalance || v.in.State.RunningRebalance() != nil
 }
 
-// planBalance evens out first how many replicas nodes hold, then how many bytes.
+// planBalance evens out first the free space of nodes that are short of it, then how many replicas
+// nodes hold, then how many bytes.
 // Each move lowers the potential of P8, so it ends. It waits until every node has
 // been heard of, or is known to be dead.
 func (v *clusterView) planBalance() {
@@ -45,12 +46,12 @@ func (v *clusterView) planBalance() {
 		s := &v.shards[i]
 		for _, n := range s.nodes {
 			// To move the only voter of a shard leads through two.
-			if !s.busy && s.leader != nil && !meta.Alone(s.record.Current, v.wanted()) {
+			if !s.busy && s.leader != nil && !meta.Alone(s.record.Current, s.rule.copies) {
 				n.held = append(n.held, s)
 			}
 		}
 	}
-	for v.tries > 0 && !v.movesExhausted() && (v.evenCount(nodes) || v.evenBytes(nodes)) {
+	for v.tries > 0 && !v.movesExhausted() && (v.evenRoom(nodes) || v.evenCount(nodes) || v.evenBytes(nodes)) {
 		v.planned++
 	}
 }
@@ -90,7 +91,7 @@ func (v *clusterView) choose(from, to *nodeView) *shardView {
 	off := func(s *shardView) int64 { return max(want-s.bytes, s.bytes-want) }
 	v.tries -= len(from.held)
 	for _, s := range from.held {
-		if !v.movable(s, from, to) {
+		if !v.movable(s, from, to) || !to.spares(s.bytes, &from.diskView) {
 			continue
 		}
 		if best == nil || cmp.Or(cmp.Compare(off(s), off(best)), boolean(s.leader == from, best.leader == from)) < 0 {
@@ -100,9 +101,10 @@ func (v *clusterView) choose(from, to *nodeView) *shardView {
 	return best
 }
 
-// movable reports whether a replica may move for balance: its shard must not lose a zone.
+// movable reports whether a replica may move for balance: its shard must not lose a zone,
+// and must keep to its rule.
 func (v *clusterView) movable(s *shardView, from, to *nodeView) bool {
-	if s.busy || s.holds(to) || !to.fits(s.bytes) {
+	if s.busy || s.rule.unsplit || !s.rule.keeps(s.nodes, from, to) || s.holds(to) || !to.fits(s.bytes) {
 		return false
 	}
 	after := make([]*nodeView, 0, 2*kv.ReplicationFactorMax)
@@ -157,7 +159,7 @@ func (v *clusterView) exchange(from, to *nodeView) bool {
 	swap := from.target && v.cfg.MovesPerNode-max(from.moves, to.moves) >= 2 && v.cfg.MovesPerCluster-v.moves >= 2
 	v.tries -= len(from.held) * (1 + len(to.held))
 	for _, s := range from.held {
-		if !v.movable(s, from, to) {
+		if !v.movable(s, from, to) || !to.spares(s.bytes, &from.diskView) {
 			continue
 		}
 		if from.replicas > to.replicas {

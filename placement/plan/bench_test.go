@@ -118,3 +118,35 @@ func BenchmarkPlan(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkPlanRules plans a round for a large cluster in ten zones with 1,000 rules that are all
+// new, and finds its problems.
+func BenchmarkPlanRules(b *testing.B) {
+	large := largeState(b)
+	for i, n := range large.Nodes {
+		n.Zone = fmt.Sprint("z", i%10)
+	}
+	for i := range 1000 {
+		zones := []string{fmt.Sprint("z", i%10), fmt.Sprint("z", (i+1)%10), fmt.Sprint("z", (i+2)%10)}
+		large.Rules = append(large.Rules, &metapb.Rule{Name: fmt.Sprint("r", i), Prefix: fmt.Appendf(nil, "%06d", i),
+			Placement: &metapb.PlacementPart{LeaderZones: zones[:1], Zones: zones}})
+	}
+	for i := 100; i < benchShards; i += 100 { // the shards have split where the prefixes begin
+		key := fmt.Appendf(nil, "%06d", i/100)
+		large.Shards[i-1].Current.End, large.Shards[i].Current.Start, large.Segments[i].Start = key, key, key
+	}
+	in := largeCluster(b, large)
+	in.Leading = time.Hour
+	b.Run("steps", func(b *testing.B) {
+		for b.Loop() {
+			if len(Next(in)) == 0 {
+				b.Fatal("no steps")
+			}
+		}
+	})
+	b.Run("problems", func(b *testing.B) {
+		for b.Loop() {
+			Problems(&in)
+		}
+	})
+}

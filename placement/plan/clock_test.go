@@ -22,7 +22,7 @@ func TestFrozenMergeIsGivenUpWhateverTheClocksSay(t *testing.T) {
 	for _, tc := range []struct {
 		after time.Duration
 		want  bool
-	}{{0, false}, {4 * time.Second, false}, {6 * time.Second, true}} {
+	}{{0, false}, {time.Second, false}, {3 * time.Second, true}} {
 		now := began.Add(tc.after)
 		seen = Underway(seen, d.M.State(), now)
 		in := Input{

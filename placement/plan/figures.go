@@ -24,14 +24,14 @@ func NewFigures(in *Input) Figures {
 	s := in.State
 	out := Figures{
 		Moves: len(s.Moves()), Splits: len(s.Splits()), Merges: len(s.Merges()), Operations: s.RunningOperations(),
-		Problems:   map[kv.Severity]int{kv.SeverityCritical: 0, kv.SeverityWarning: 0, kv.SeverityInfo: 0},
-		SplitBytes: s.Config().SplitBytes,
+		Problems: map[kv.Severity]int{kv.SeverityCritical: 0, kv.SeverityWarning: 0, kv.SeverityInfo: 0},
 	}
 	out.OldestChange, out.OldestOperation = s.Ages(in.Now)
 	v := newClusterView(in)
+	out.SplitBytes = v.cfg.SplitBytes
 	for i := range v.shards {
 		shard := &v.shards[i]
-		if v.living(shard) < v.cfg.ReplicationFactor {
+		if v.living(shard) < shard.rule.copies {
 			out.UnderReplicated++
 		}
 		if shard.leader == nil && in.Moving[shard.id] == 0 {

@@ -30,8 +30,8 @@ type seat struct {
 }
 
 // planLeaders moves leaders off nodes that must not lead (draining, being removed, not in the
-// leaders' zone), and balances the others while the counts of two nodes differ by more than
-// one. Each step lowers the potential of P7.
+// leaders' zone, slow, badly linked), and balances the others while the counts of two nodes differ by
+// more than one. Each step lowers the potential of P7.
 func planLeaders(v *clusterView) []Step {
 	l := newLeaderPlan(v)
 	l.evacuate()
@@ -105,11 +105,10 @@ func (v *clusterView) beingMerged(s *shardView) bool {
 	return m != nil && m.Stage != metapb.MergeStage_MERGE_ALIGNING
 }
 
-// mayLead returns the nodes that should lead a shard, of those that can now: the ones in the
-// leaders' zone, if one of its replicas is on a living node there.
+// mayLead returns the nodes that should lead a shard, of those that can now. It prefers those
+// with a fast disk, then those in a leader zone, then those with working links.
 func (l *leaderPlan) mayLead(s *shardView, leader kv.NodeID) []*nodeView {
 	out := make([]*nodeView, 0, len(s.record.Current.Replicas))
-	inZone := 0
 	for _, r := range s.record.Current.Replicas {
 		n := l.byID[r.Node]
 		if n == nil || !n.alive || n.node.State != metapb.NodeState_NODE_ACTIVE || r.Role != kvpb.ReplicaRole_ROLE_VOTER || l.removing(s, r.Node) {
@@ -119,14 +118,10 @@ func (l *leaderPlan) mayLead(s *shardView, leader kv.NodeID) []*nodeView {
 			continue
 		}
 		out = append(out, n)
-		if l.cfg.LeaderZone != "" && n.node.Zone == l.cfg.LeaderZone {
-			inZone++
-		}
 	}
-	if inZone == 0 || inZone == len(out) {
-		return out
-	}
-	return slices.DeleteFunc(out, func(n *nodeView) bool { return n.node.Zone != l.cfg.LeaderZone })
+	out = prefer(out, l.hasFastDisk)
+	out = prefer(out, s.rule.leadsAt)
+	return prefer(out, l.wellLinked)
 }
 
 // removing reports whether the shard's replica on a node is about to go.
@@ -166,32 +161,57 @@ func (l *leaderPlan) evacuate() {
 	}
 }
 
-// evacuateMeta transfers the leadership of the meta shard if this node is draining. A node that is
-// being removed does that last (planRemovals).
+// evacuateMeta transfers the leadership of the meta shard if this node is draining, or another
+// is fitter to lead. A node that is being removed does that last (planRemovals).
 func (l *leaderPlan) evacuateMeta() {
 	n := l.byID[uint64(l.in.Self)]
-	if n != nil && n.node.State == metapb.NodeState_NODE_DRAINING {
-		l.steps = append(l.steps, l.leaveMeta()...)
+	if n == nil {
+		return
+	}
+	for _, step := range l.leaveMeta() {
+		to := l.byID[uint64(step.To)]
+		fitter := l.hasFastDisk(to) && (!l.hasFastDisk(n) || l.wellLinked(to) && !l.wellLinked(n))
+		if fitter || n.node.State == metapb.NodeState_NODE_DRAINING {
+			l.steps = append(l.steps, step)
+		}
 	}
 }
 
-// level finds the shortest chain of shards along which leadership can be passed from a node that
-// leads the most to one that leads at least two fewer, and plans the transfers, the last one first.
+// level plans one chain of transfers that evens out the leaders, and reports whether there is one.
+// Rules can tie many leaders to a few nodes, so then it goes on with the nodes that lead fewer.
+func (l *leaderPlan) level() bool {
+	came := map[*nodeView]hop{}
+	for {
+		most := 0
+		for node, n := range l.count {
+			if _, seen := came[node]; !seen {
+				most = max(most, n)
+			}
+		}
+		if most < 2 {
+			return false
+		}
+		if found := l.levelFrom(most, came); found || len(l.in.State.Rules()) == 0 {
+			return found
+		}
+	}
+}
+
+// hop is how a chain of transfers reaches a node.
+type hop struct {
+	from *nodeView
+	seat *seat
+}
+
+// levelFrom finds the shortest chain of shards along which leadership can be passed from a node that
+// leads most shards to one that leads at least two fewer, and plans the transfers, the last one first.
+// It skips the nodes in came, and adds those that it reaches.
 // On a shortest chain no transfer makes the counts less even, and together they make them more
 // even.
-func (l *leaderPlan) level() bool {
-	most := 0
-	for _, n := range l.count {
-		most = max(most, n)
-	}
-	type hop struct {
-		from *nodeView
-		seat *seat
-	}
-	came := map[*nodeView]hop{}
+func (l *leaderPlan) levelFrom(most int, came map[*nodeView]hop) bool {
 	var queue []*nodeView
 	for _, node := range l.nodes {
-		if n, ok := l.count[node]; ok && n == most {
+		if _, seen := came[node]; !seen && l.count[node] == most {
 			came[node] = hop{}
 			queue = append(queue, node)
 		}

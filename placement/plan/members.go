@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/quorate-db/quorate/kv"
@@ -151,19 +150,4 @@ func (in *Input) betterThanRest(n *metapb.Node, m *members) bool {
 // metaServer returns the server id of a node's replica of the meta shard.
 func metaServer(n *metapb.Node) kv.ServerID {
 	return kv.ServerID{Node: kv.NodeID(n.Id), Shard: kv.MetaShard, Incarnation: n.MetaIncarnation}
-}
-
-// planEntries lets shards write the newest log entries that this release knows, once every node has
-// reported that it knows them.
-func planEntries(in *Input) []Step {
-	if in.State.EntryFormat() >= kv.EntryFormat {
-		return nil
-	}
-	for _, n := range in.State.Members() {
-		if in.Health[kv.NodeID(n.Id)].Report.GetEntryFormat() < kv.EntryFormat {
-			return nil
-		}
-	}
-	return []Step{{Kind: StepAllowEntries, Text: fmt.Sprintf("allow log entries of format %d", kv.EntryFormat),
-		Command: &metapb.Command{Body: &metapb.Command_AllowEntries{AllowEntries: &metapb.AllowEntries{Format: kv.EntryFormat}}}}}
 }

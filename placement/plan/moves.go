@@ -165,6 +165,9 @@ func (v *clusterView) pointless(s *shardView, m *metapb.Move, added *kvpb.Replic
 	if votes || m.Remove != nil && meta.FindReplica(s.record.Current, m.Remove) == nil {
 		return "" // without the new one there would be one too few
 	}
+	if target := v.byID[m.Add.GetNode()]; target != nil && !s.rule.allows(target) {
+		return "its target is outside the zones of its rule"
+	}
 	source := v.byID[m.Remove.GetNode()]
 	switch m.Reason {
 	case metapb.MoveReason_MOVE_DEAD:
@@ -180,11 +183,11 @@ func (v *clusterView) pointless(s *shardView, m *metapb.Move, added *kvpb.Replic
 			return "the replica is well again"
 		}
 	case metapb.MoveReason_MOVE_GROW:
-		if added == nil && meta.Voters(s.record.Current) >= v.cfg.ReplicationFactor {
+		if added == nil && meta.Voters(s.record.Current) >= s.rule.copies {
 			return "there are enough replicas"
 		}
 	case metapb.MoveReason_MOVE_SHRINK:
-		if meta.Voters(s.record.Current) <= v.cfg.ReplicationFactor {
+		if meta.Voters(s.record.Current) <= s.rule.copies {
 			return "there are not too many replicas"
 		}
 	}

@@ -36,6 +36,9 @@ type Health struct {
 	// Via is the node that has relayed its reports for DeadAfter, because it cannot
 	// reach this one; 0 = they come directly.
 	Via kv.NodeID
+	// SlowDisk and BadlyLinked: within UnfitRest, its disk was slow, or broken links were blamed
+	// on it. It leads only shards that have no better node.
+	SlowDisk, BadlyLinked bool
 	// ClockAhead is how far its clock is ahead of this node's, as estimated from reports.
 	ClockAhead time.Duration
 	// FailedSince has the replicas on it that have stopped, and since when; nil = none.
@@ -69,6 +72,8 @@ type Input struct {
 	Busy map[Key]bool
 	// Waiting has why the last step of a key failed.
 	Waiting map[Key]string
+	// Farthest is the longest round trip from this node to another.
+	Farthest time.Duration
 	// Leading is how long this node has led the meta shard. It has not heard from
 	// every node before DeadAfter.
 	Leading time.Duration
@@ -89,6 +94,7 @@ const (
 	AliveAfter   = 3                // so many reports in a row bring a dead node back
 	SteadyAfter  = 2 * time.Second  // a new node that lives for this long is given replicas
 	FlapRest     = time.Minute      // likewise for a node that was dead before
+	StageTrips   = 8                // round trips between nodes that a step or a stage of a merge may take in addition
 	StepTimeout  = 10 * time.Second // for a step
 	LongTimeout  = time.Minute      // for a step that splits or merges
 	StepsAtOnce  = 32               // concurrent steps
@@ -101,7 +107,8 @@ const (
 	failedAfter    = time.Minute      // a replica that has been stopped for this long is replaced
 	mergeRest      = 10 * time.Minute // shards that changed later are not merged automatically
 	hotAfter       = 30 * time.Second // a shard with a younger leader does not split by load
-	freezeMax      = 5 * time.Second  // a merge whose shard is frozen for longer is abandoned
+	freezeMax      = 2 * time.Second  // a merge whose shard is frozen for longer is abandoned
+	strayAfter     = 5 * time.Second  // a shard that is frozen for so long without a merge is unfrozen
 )
 
 // Next returns the next steps. It is pure: the same input returns the same steps in the same
@@ -120,13 +127,14 @@ func Next(in Input) []Step {
 	v.carrySplits()
 	v.carryMerges()
 	v.carryRecoveries()
+	v.planBoundaries()
 	v.planRepairs()
 	v.planSplits()
 	v.planMerges()
 	v.planBalance()
 	v.steps = append(v.steps, planLeaders(v)...)
 	v.endRebalance()
-	v.steps = append(v.steps, planEntries(&in)...)
+	v.steps = append(v.steps, planLevel(&in)...)
 	kept := v.steps[:0]
 	for _, s := range v.steps {
 		if !in.Busy[s.Key()] {

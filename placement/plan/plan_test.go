@@ -113,7 +113,7 @@ func (w *planWorld) node(t *testing.T, id uint64, o map[string]string) {
 		n := metatest.Node(id)
 		n.Zone = o["zone"]
 		if w.in.State.ClusterID() == "" {
-			w.d.Must(t, &metapb.Command{Body: &metapb.Command_FoundCluster{FoundCluster: &metapb.FoundCluster{ClusterId: "c", Settings: w.settings, Founder: n}}})
+			w.d.Must(t, &metapb.Command{Body: &metapb.Command_FoundCluster{FoundCluster: &metapb.FoundCluster{ClusterId: "c", EntryFormat: kv.EntryFormat, Settings: w.settings, Founder: n}}})
 		} else {
 			w.d.Do(t, metatest.Register("c", n))
 		}

@@ -38,12 +38,17 @@ var problemFinders = []func(*findings){
 	(*findings).checkShards, // first: it counts what the others report
 	(*findings).deadNodes,
 	(*findings).unreachableNodes,
+	(*findings).brokenLinks,
+	(*findings).slowDisks,
+	(*findings).restartingNodes,
+	(*findings).selfReported,
 	(*findings).clocks,
 	(*findings).disks,
 	(*findings).failedReplicas,
 	(*findings).replicas,
 	(*findings).leavingNodes,
 	(*findings).cluster,
+	(*findings).rules,
 	(*findings).changes,
 	(*findings).backups,
 }
@@ -153,7 +158,7 @@ func (f *findings) joinCommand() string {
 func (f *findings) unreachableNodes() {
 	for _, n := range f.nodes {
 		via := f.in.Health[kv.NodeID(n.node.Id)].Via
-		if !n.alive || via == 0 {
+		if !n.alive || via == 0 || len(f.in.Health[kv.NodeID(n.node.Id)].Report.GetBrokenLinks()) > 0 { // see brokenLinks
 			continue
 		}
 		self := f.in.State.NodeName(uint64(f.in.Self))
@@ -194,23 +199,6 @@ func (f *findings) clocks() {
 		f.add(kv.SeverityWarning, &metapb.Problem{Code: "clocks-differ", Node: n.node.Id,
 			Summary: fmt.Sprintf("the clock of node %s is %s %s those of the others", n.node.Name, off.Abs().Round(time.Second), word),
 			Help:    "set that machine's clock by NTP: chrony, ntpd or systemd-timesyncd"})
-	}
-}
-
-// disks reports disks that fill up.
-func (f *findings) disks() {
-	for _, n := range f.nodes {
-		free := f.in.Health[kv.NodeID(n.node.Id)].Report.GetDiskFreeBytes()
-		if !n.alive || n.free < 0 || free >= n.capacity/10 {
-			continue
-		}
-		severity := kv.SeverityWarning
-		if free < n.capacity/33 {
-			severity = kv.SeverityCritical
-		}
-		f.add(severity, &metapb.Problem{Code: "disk-filling", Node: n.node.Id,
-			Summary: fmt.Sprintf("node %s has %d MiB of its disk free, less than a tenth: it gets no more replicas", n.node.Name, free>>20),
-			Help:    "use a larger disk, or add a node", Command: f.joinCommand()})
 	}
 }
 
@@ -272,7 +260,7 @@ func (f *findings) cluster() {
 	}
 	unknown := 0 // voters that are no dead nodes, which are reported as such
 	for _, m := range f.in.Members {
-		if n := f.byID[uint64(m.ID.Node)]; m.Voter && (n == nil || !n.alive && f.in.Health[m.ID.Node].Liveness != Dead) {
+		if n := f.byID[uint64(m.ID.Node)]; m.Voter && (n == nil || f.in.Health[m.ID.Node].Liveness == Unheard) {
 			unknown++
 		}
 	}

@@ -13,9 +13,15 @@ import (
 // replicas of a node, so equal problems are combined.
 func (f *findings) replicas() {
 	for _, node := range f.nodes {
+		if !node.alive {
+			continue // its last report is out of date
+		}
 		first, more := map[string]*metapb.Problem{}, map[string]int{}
 		for _, r := range f.in.Health[kv.NodeID(node.node.Id)].Report.GetReplicas() {
 			code := r.Problem.GetCode()
+			if code == "writes-stuck" && !r.LeaderReady {
+				continue // it waits for its disk, and another replica leads
+			}
 			if first[code] != nil {
 				more[code]++
 			} else if r.Problem != nil {

@@ -123,6 +123,7 @@ func (f *findings) checkShard(shard *shardView, g *groups) {
 			}
 		}
 		return
+	case shard.rule.record != nil: // see ruleUnmet
 	case c.good+len(c.dead)+c.failed+len(c.empty) < f.cfg.ReplicationFactor && len(f.nodes) >= f.cfg.ReplicationFactor:
 		good, _, _, _ := f.sort(shard)
 		if m := f.in.State.Move(shard.id); m != nil && m.Add != nil || f.movesExhausted() || f.pick(shard, good) != nil {
@@ -131,7 +132,7 @@ func (f *findings) checkShard(shard *shardView, g *groups) {
 			g.short = append(g.short, uint64(shard.id))
 		}
 	}
-	if good, _, _, _ := f.sort(shard); f.crowded(good) != nil {
+	if good, _, _, _ := f.sort(shard); shard.crowded(good) != nil {
 		g.zones = append(g.zones, uint64(shard.id))
 	}
 }
@@ -189,7 +190,7 @@ func (f *findings) changes() {
 func (f *findings) frozen() {
 	since := map[kv.ShardID]time.Time{}
 	for shard, lead := range f.in.Leads {
-		if !lead.FrozenSince.IsZero() {
+		if !lead.FrozenSince.IsZero() && f.in.State.Shard(shard) != nil {
 			since[shard] = lead.FrozenSince
 		}
 	}
@@ -201,7 +202,7 @@ func (f *findings) frozen() {
 	}
 	for shard, began := range since {
 		frozen := f.in.Now.Sub(began)
-		if frozen <= 2*freezeMax {
+		if frozen <= 2*strayAfter {
 			continue
 		}
 		p := &metapb.Problem{Code: "shard-frozen", Shard: uint64(shard), SinceMs: began.UnixMilli(),

@@ -112,12 +112,12 @@ func (v *clusterView) planSplits() {
 		if under >= splitsAtOnce {
 			return
 		}
-		if s.busy || s.leader == nil {
+		if s.busy || s.leader == nil || v.in.State.IsKeyspace(s.record.Current) {
 			continue
 		}
 		large := v.cfg.SplitBytes > 0 && s.bytes > v.cfg.SplitBytes
 		hot := v.cfg.SplitLoad > 0 && s.load > v.cfg.SplitLoad && nodes > 1 && s.load*float64(nodes) > total &&
-			v.in.Now.Sub(v.in.Leads[s.id].Since) >= hotAfter
+			v.in.Now.Sub(v.in.Leads[s.id].Since) >= hotAfter && v.splitHelps(s)
 		if !large && !hot {
 			continue
 		}
@@ -182,6 +182,9 @@ func (v *clusterView) align(m *metapb.Merge, left, right *shardView) {
 	case v.under(mergeKey(m), m.SinceMs) > alignMax:
 		v.advance(m, right, metapb.MergeStage_MERGE_ENDED, "their replicas were not on the same nodes in time")
 		return
+	case v.in.State.IsRuleEnd(r.Start):
+		v.advance(m, right, metapb.MergeStage_MERGE_ENDED, "the prefix of a rule or a keyspace now begins or ends between them")
+		return
 	case v.in.State.Move(right.id) != nil:
 		return
 	}
@@ -191,6 +194,8 @@ func (v *clusterView) align(m *metapb.Merge, left, right *shardView) {
 			why = "a replica to be replaced"
 		} else if d := s.record.Current; meta.Voters(d) != len(d.Replicas) {
 			why = "a replica without a vote"
+		} else if s == left && s.rule.misplaced(s.nodes) {
+			why = "a replica that its rule wants elsewhere"
 		}
 		if why != "" {
 			v.advance(m, right, metapb.MergeStage_MERGE_ENDED, fmt.Sprintf("shard %s has %s", s.id, why))
@@ -239,7 +244,7 @@ func (v *clusterView) allWell(s *shardView) bool {
 // late abandons a merge if its right shard has been frozen for too long, because a frozen shard
 // answers no requests.
 func (v *clusterView) late(m *metapb.Merge, s *shardView) bool {
-	if v.under(stageKey(m), m.StageSinceMs) <= freezeMax {
+	if v.under(stageKey(m), m.StageSinceMs) <= freezeMax+StageTrips*v.in.Farthest {
 		return false
 	}
 	v.advance(m, s, metapb.MergeStage_MERGE_REFUSING, "a replica or its leader did not answer in time")
@@ -277,7 +282,7 @@ func (v *clusterView) refuse(m *metapb.Merge, left, right *shardView) {
 
 // covers reports whether a holds the first key of c.
 func covers(a, c *kvpb.ShardDescriptor) bool {
-	return bytes.Compare(a.Start, c.Start) <= 0 && (len(a.End) == 0 || bytes.Compare(c.Start, a.End) < 0)
+	return kv.ShardSpan(a).Contains(c.Start)
 }
 
 func (v *clusterView) unfreeze(m *metapb.Merge, right *shardView) {
@@ -311,7 +316,7 @@ func (v *clusterView) thawStrays() {
 		}
 		since := v.in.Leads[r].FrozenSince
 		report := v.in.replicaReport(kv.NodeID(s.leader.node.Id), r)
-		if since.IsZero() || v.in.Now.Sub(since) < freezeMax || report.GetFrozenIndex() == 0 {
+		if since.IsZero() || v.in.Now.Sub(since) < strayAfter || report.GetFrozenIndex() == 0 {
 			continue
 		}
 		s.busy, left.busy = true, true
@@ -327,7 +332,7 @@ func (v *clusterView) thawStrays() {
 // shards.
 func (v *clusterView) planMerges() {
 	s := v.in.State
-	if v.cfg.MergeBytes == 0 || !v.balancing() || len(s.Merges()) >= mergesAtOnce || len(s.Shards()) <= max(1, len(s.Settings().SplitPoints)+1) {
+	if v.cfg.MergeBytes == 0 || !v.balancing() || len(s.Merges()) >= mergesAtOnce || v.freeShards() <= max(1, len(s.Settings().SplitPoints)+1) {
 		return
 	}
 	cold := coldLoad
@@ -338,7 +343,7 @@ func (v *clusterView) planMerges() {
 		left, right := v.shard(uint64(l)), v.shard(uint64(r))
 		if left == nil || right == nil || left.bytes+right.bytes >= v.cfg.MergeBytes || left.load+right.load >= cold ||
 			!bytes.Equal(left.record.Current.End, right.record.Current.Start) || v.age(right.record.StickyUntilMs) < 0 ||
-			!v.restful(left) || !v.restful(right) { // the last is what takes long
+			s.IsRuleEnd(right.record.Current.Start) || !v.restful(left) || !v.restful(right) { // the last is what takes long
 			continue
 		}
 		left.busy, right.busy = true, true
@@ -355,5 +360,5 @@ func (v *clusterView) planMerges() {
 // restful reports whether a shard has not changed lately and all of its replicas are healthy. A
 // shard with a copy that waits for its vote cannot merge.
 func (v *clusterView) restful(s *shardView) bool {
-	return !s.busy && meta.Voters(s.record.Current) == len(s.record.Current.Replicas) && s.leader != nil && v.age(s.record.ChangedMs) >= mergeRest && v.allWell(s)
+	return !s.busy && !s.rule.misplaced(s.nodes) && meta.Voters(s.record.Current) == len(s.record.Current.Replicas) && s.leader != nil && v.age(s.record.ChangedMs) >= mergeRest && v.allWell(s)
 }

@@ -16,7 +16,7 @@ const beginsPerRound = 64
 
 // planRepairs begins the moves that are needed, at most one for each shard. It removes leftover
 // replicas, adds missing ones, replaces those on lost or leaving nodes, removes surplus ones,
-// and separates replicas that share a zone.
+// moves those that a rule wants elsewhere, and separates replicas that share a zone.
 func (v *clusterView) planRepairs() {
 	// Shards that lack the most replicas come first.
 	var urgent, other []*shardView
@@ -27,9 +27,9 @@ func (v *clusterView) planRepairs() {
 		}
 		good, bad, _, leftover := v.sort(s)
 		switch {
-		case len(good) < v.wanted() && len(bad) > 0:
+		case len(good) < s.rule.copies && len(bad) > 0:
 			urgent = append(urgent, s)
-		case len(good) != v.wanted() || len(bad) > 0 || leftover != nil || v.crowded(good) != nil:
+		case len(good) != s.rule.copies || len(bad) > 0 || leftover != nil || s.rule.misplaced(good) || s.crowded(good) != nil:
 			other = append(other, s)
 		}
 	}
@@ -42,23 +42,20 @@ func (v *clusterView) planRepairs() {
 	}
 }
 
-// wanted returns how many replicas a shard should have if there are enough nodes.
-func (v *clusterView) wanted() int { return v.cfg.ReplicationFactor }
-
 // sort separates the voters of a shard that may stay from those that must go. No move is under way,
 // so a replica without a vote is either a copy that waits for one, while the shard has too few
 // voters, or a leftover.
 func (v *clusterView) sort(s *shardView) (good, bad, copies []*nodeView, leftover *kvpb.ReplicaDescriptor) {
 	var room [2 * kv.ReplicationFactorMax]*nodeView
 	good = room[:0:kv.ReplicationFactorMax]
-	few := meta.Voters(s.record.Current) < v.wanted()
+	few := meta.Voters(s.record.Current) < s.rule.copies
 	for _, r := range s.record.Current.Replicas {
 		n := v.byID[r.Node]
 		switch {
 		case n == nil:
 			leftover = r // its node was removed
 		case r.Role != kvpb.ReplicaRole_ROLE_VOTER:
-			if few && n.stays() && !v.failed(n, s.id) {
+			if few && n.stays() && s.rule.allows(n) && !v.failed(n, s.id) {
 				copies = append(copies, n)
 			} else {
 				leftover = r
@@ -74,6 +71,9 @@ func (v *clusterView) sort(s *shardView) (good, bad, copies []*nodeView, leftove
 
 // failed reports whether a replica has been stopped for so long that it is replaced.
 func (v *clusterView) failed(n *nodeView, shard kv.ShardID) bool {
+	if n.full() && v.outgrown(n, v.shard(uint64(shard))) {
+		return true
+	}
 	since, ok := v.in.Health[kv.NodeID(n.node.Id)].FailedSince[shard]
 	return ok && v.in.Now.Sub(since) >= failedAfter
 }
@@ -84,10 +84,10 @@ func (v *clusterView) repair(s *shardView) {
 	case leftover != nil:
 		v.begin(s, nil, v.leftoverNode(leftover), metapb.MoveReason_MOVE_LEFTOVER)
 	case v.promoteCopy(s, copies):
-	case meta.Alone(s.record.Current, v.wanted()):
+	case meta.Alone(s.record.Current, s.rule.copies):
 		v.follow(s, good, copies)
 	case len(copies) > 0: // it is about to catch up
-	case len(good) < v.wanted():
+	case len(good) < s.rule.copies:
 		v.fill(s, good, bad)
 	case len(bad) > 0:
 		// Not simply the first: if that one is alive and the others are dead, too few might
@@ -96,10 +96,11 @@ func (v *clusterView) repair(s *shardView) {
 		if i >= 0 {
 			v.begin(s, nil, bad[i], v.whyBad(bad[i]))
 		}
-	case len(good) > v.wanted():
+	case len(good) > s.rule.copies:
 		if less := v.excess(s, good); v.quorumWithout(s, less.node.Id, 0) {
 			v.begin(s, nil, less, metapb.MoveReason_MOVE_SHRINK)
 		}
+	case v.obey(s, good):
 	default:
 		v.spreadOut(s, good)
 	}
@@ -146,7 +147,7 @@ func (v *clusterView) promoteCopy(s *shardView, copies []*nodeView) bool {
 			ready = append(ready, r)
 		}
 	}
-	if len(ready) == 0 || len(ready) < 2 && meta.Alone(s.record.Current, v.wanted()) && !v.foundedAsPair() {
+	if len(ready) == 0 || len(ready) < 2 && meta.Alone(s.record.Current, s.rule.copies) && !v.foundedAsPair() {
 		return false
 	}
 	s.busy = true
@@ -193,21 +194,28 @@ func (v *clusterView) fill(s *shardView, good, bad []*nodeView) {
 	v.begin(s, target, remove, reason)
 }
 
-// pick chooses a node for a new replica, given the nodes that keep theirs: in the zone with the
-// fewest of those, the node with the fewest replicas. It returns nil if there is none or if the
-// limits of moves are reached.
+// pick chooses a node for a new replica, given the nodes that keep theirs. Of the nodes that the
+// rule allows, it prefers a leader zone if the shard has no copy in one, then the zone with the fewest
+// copies, then the node with the fewest replicas. It returns nil if there is none or if the limits of
+// moves are reached.
 func (v *clusterView) pick(s *shardView, stay []*nodeView) *nodeView {
+	return v.pickAmong(s.rule.nodes, s, stay)
+}
+
+func (v *clusterView) pickAmong(nodes []*nodeView, s *shardView, stay []*nodeView) *nodeView {
 	if v.movesExhausted() {
 		return nil
 	}
 	var best *nodeView
+	homeless := s.rule.homeless(stay)
 	rank := func(x, y *nodeView) int {
 		return cmp.Or(
-			cmp.Compare(shared(stay, x.zone), shared(stay, y.zone)), cmp.Compare(x.replicas, y.replicas),
+			boolean(homeless && s.rule.leadsAt(y), homeless && s.rule.leadsAt(x)),
+			cmp.Compare(shared(stay, x.zone), shared(stay, y.zone)), boolean(x.short(s.bytes), y.short(s.bytes)), cmp.Compare(x.replicas, y.replicas),
 			cmp.Compare(x.bytes, y.bytes), cmp.Compare(x.node.Ordinal, y.node.Ordinal))
 	}
-	v.tries -= len(v.nodes)
-	for _, n := range v.nodes {
+	v.tries -= len(nodes)
+	for _, n := range nodes {
 		if n.target && v.mayMove(n) && n.fits(s.bytes) && !s.holds(n) && (best == nil || rank(n, best) < 0) {
 			best = n
 		}
@@ -226,11 +234,13 @@ func shared(nodes []*nodeView, zone string) int {
 	return n
 }
 
-// excess chooses the surplus replica: one that shares its zone, otherwise one on the node with the
-// most replicas. It avoids the leader's if another is as good.
+// excess chooses the surplus replica: one outside the rule's zones, otherwise one that shares its
+// zone, otherwise one on the node with the most replicas. It keeps the only one in a leader zone, and
+// avoids the leader's if another is as good.
 func (v *clusterView) excess(s *shardView, good []*nodeView) *nodeView {
 	return slices.MaxFunc(good, func(x, y *nodeView) int {
 		return cmp.Or(
+			boolean(s.rule.allows(y), s.rule.allows(x)), boolean(s.rule.onlyHome(good, y), s.rule.onlyHome(good, x)),
 			cmp.Compare(shared(good, x.zone), shared(good, y.zone)), cmp.Compare(x.replicas, y.replicas),
 			boolean(x != s.leader, y != s.leader), cmp.Compare(x.node.Ordinal, y.node.Ordinal))
 	})
@@ -247,10 +257,10 @@ func boolean(a, b bool) int {
 	}
 }
 
-// crowded returns a node whose zone holds another replica of the same shard although a zone
-// without one exists, nil if there is none.
-func (v *clusterView) crowded(good []*nodeView) *nodeView {
-	if len(good) < 2 || distinct(good) >= min(len(good), v.zones) {
+// crowded returns a node whose zone holds another replica of the same shard although an allowed
+// zone without one exists, nil if there is none.
+func (s *shardView) crowded(good []*nodeView) *nodeView {
+	if len(good) < 2 || s.rule.unsplit || distinct(good) >= min(len(good), s.rule.zones) {
 		return nil
 	}
 	return slices.MaxFunc(good, func(x, y *nodeView) int {
@@ -271,7 +281,7 @@ func distinct(nodes []*nodeView) int {
 
 // spreadOut moves a replica out of a zone that it shares.
 func (v *clusterView) spreadOut(s *shardView, good []*nodeView) {
-	from := v.crowded(good)
+	from := s.crowded(good)
 	if from == nil || !v.mayMove(from) {
 		return
 	}
@@ -332,6 +342,7 @@ func (v *clusterView) forget(n *nodeView) {
 // leaveMeta returns the step that transfers the leadership of the meta shard to another node,
 // none if no node can take it.
 func (v *clusterView) leaveMeta() []Step {
+	var may []*nodeView
 	for _, m := range v.in.Members {
 		n := v.byID[uint64(m.ID.Node)]
 		if m.ID.Node == v.in.Self || !m.Voter || n == nil || !n.alive || n.node.State != metapb.NodeState_NODE_ACTIVE {
@@ -341,9 +352,12 @@ func (v *clusterView) leaveMeta() []Step {
 		if r == nil || r.Failure != "" || r.AppliedIndex+catchUpEntries < v.in.Commit {
 			continue
 		}
-		return []Step{{Kind: StepTransfer, Shard: kv.MetaShard, From: v.in.Self, To: m.ID.Node}}
+		may = append(may, n)
 	}
-	return nil
+	if may = prefer(prefer(may, v.hasFastDisk), v.wellLinked); len(may) == 0 {
+		return nil
+	}
+	return []Step{{Kind: StepTransfer, Shard: kv.MetaShard, From: v.in.Self, To: kv.NodeID(may[0].node.Id)}}
 }
 
 // metaQuorumWithout reports whether the meta shard's voters, less one, have a

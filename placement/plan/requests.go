@@ -66,6 +66,9 @@ func Transfer(in *Input, shard kv.ShardID, to kv.NodeID) (Step, error) {
 		return Step{}, kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "node %s has no replica of shard %s that can lead", name, shard)
 	case v.byID[uint64(to)].node.State != metapb.NodeState_NODE_ACTIVE:
 		return Step{}, kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "node %s is %s and cannot lead", name, meta.StateWord(v.byID[uint64(to)].node.State))
+	case s.rule.record != nil && s.rule.leadsAt(s.leader) && !s.rule.leadsAt(v.byID[uint64(to)]):
+		return Step{}, kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "rule %s has shard %s led from %s, and node %s is not there",
+			s.rule.record.Name, shard, strings.Join(s.rule.leaderZones, ", "), name)
 	}
 	return Step{Kind: StepTransfer, Shard: shard, From: lead.Node, To: to}, nil
 }

@@ -75,6 +75,7 @@ type Step struct {
 	Text    string                // what it does, in words; "" = by its kind
 
 	Recovery *metapb.Recovery
+	Keyspace *metapb.ShardRequest
 }
 
 // Key names what a step works on. Steps with the same key exclude one another.
@@ -114,7 +115,7 @@ func (s Step) Timeout() time.Duration {
 	case StepSplit, StepRecover:
 		return LongTimeout
 	case StepAbsorb, StepFreeze:
-		return freezeMax // meanwhile the shard answers nothing
+		return freezeMax + ReportEvery // meanwhile the shard answers nothing
 	default:
 		return StepTimeout
 	}

@@ -24,7 +24,6 @@ type clusterView struct {
 	byID   map[uint64]*nodeView
 	shards []shardView // of all shards, by id
 	moves  int         // that copy something, under way or planned
-	zones  int         // that replicas can be in
 	tries  int         // left
 	steps  []Step
 	// planned counts the balancing moves of this round; waiting counts needed moves that found
@@ -37,15 +36,14 @@ type nodeView struct {
 	node  *metapb.Node
 	zone  string
 	alive bool
-	gone  bool // silent for longer than the grace
+	gone  bool // silent, or restarting, for longer than the grace
 	// target: may be given replicas, as far as it does not depend on the shard.
 	target   bool
 	replicas int
 	bytes    int64
-	moves    int   // that it takes part in
-	free     int64 // bytes, without those reserved for replicas on their way; -1 = not known
-	capacity int64
-	held     []*shardView // filled when balancing needs it
+	moves    int // that it takes part in
+	diskView
+	held []*shardView // filled when balancing needs it
 }
 
 // shardView is a shard as this round sees it.
@@ -57,21 +55,18 @@ type shardView struct {
 	leader *nodeView // settled, alive and ready; nil = none
 	busy   bool      // something is under way or planned
 	nodes  []*nodeView
+	rule   *ruleView
 }
 
 func newClusterView(in *Input) *clusterView {
 	s := in.State
 	v := &clusterView{in: in, cfg: s.Config(), byID: make(map[uint64]*nodeView, len(s.Nodes())), tries: tryMax}
-	zones := map[string]bool{}
 	for _, n := range s.Members() {
 		node := v.viewNode(n)
 		v.nodes = append(v.nodes, node)
 		v.byID[n.Id] = node
-		if node.stays() {
-			zones[node.zone] = true
-		}
 	}
-	v.zones = len(zones)
+	v.fitSizes()
 	v.shards = make([]shardView, len(s.Shards()))
 	slab := make([]*nodeView, 0, 4*len(s.Shards()))
 	for i, record := range s.Shards() {
@@ -86,6 +81,7 @@ func newClusterView(in *Input) *clusterView {
 		shard.nodes = slab[from:len(slab):len(slab)]
 		v.readReports(shard)
 	}
+	v.viewRules()
 	v.countChanges()
 	for i := range v.shards {
 		for _, node := range v.shards[i].nodes {
@@ -93,34 +89,28 @@ func newClusterView(in *Input) *clusterView {
 			node.bytes += v.shards[i].bytes
 		}
 	}
+	for _, node := range v.nodes {
+		node.leaving += max(node.counted-node.bytes, 0)
+	}
 	return v
 }
 
 func (v *clusterView) viewNode(n *metapb.Node) *nodeView {
 	health := v.in.Health[kv.NodeID(n.Id)]
 	node := &nodeView{
-		node: n, zone: zoneOf(n), free: -1, alive: health.Liveness == Alive,
+		node: n, zone: zoneOf(n), diskView: viewDisk(health.Report), alive: health.Liveness == Alive,
 		gone: health.Liveness == Dead && health.SilentFor >= time.Duration(v.cfg.DeadGrace),
 	}
-	node.target = node.alive && health.Steady && n.State == metapb.NodeState_NODE_ACTIVE
-	if used, free := health.Report.GetDiskBytes(), health.Report.GetDiskFreeBytes(); used > 0 || free > 0 {
-		node.free, node.capacity = free, used+free
+	if took := health.restartingFor(); took >= v.restartGrace() {
+		node.alive, node.gone = false, true
 	}
+	node.target = node.alive && health.Steady && n.State == metapb.NodeState_NODE_ACTIVE
 	return node
 }
 
 // stays reports whether replicas on the node may stay there.
 func (n *nodeView) stays() bool {
 	return !n.gone && n.node.State != metapb.NodeState_NODE_REMOVING
-}
-
-// full reports whether the node refuses writes, because its disk is full.
-func (n *nodeView) full() bool { return n.free >= 0 && n.free < kv.DiskReserveBytes }
-
-// fits reports whether a node's disk has room for a replica of so many bytes: a tenth of the
-// disk has to stay free, and twice the replica's size has to be free before.
-func (n *nodeView) fits(bytes int64) bool {
-	return n.free < 0 || n.free >= 2*bytes && n.free-bytes >= n.capacity/10
 }
 
 // readReports takes size and load from the report of the shard's leader, or from any replica if
@@ -211,7 +201,7 @@ func (v *clusterView) account(s *shardView, add, remove *nodeView) {
 		v.moves++
 		add.moves++
 		if add.free >= 0 {
-			add.free -= s.bytes
+			add.free, add.counted = add.free-s.bytes, add.counted+s.bytes
 		}
 		if remove != nil && remove.alive {
 			remove.moves++
@@ -230,6 +220,7 @@ func (v *clusterView) accountPlanned(s *shardView, add, remove *nodeView) {
 	if remove != nil {
 		remove.replicas--
 		remove.bytes -= s.bytes
+		remove.leaving += s.bytes
 	}
 	v.account(s, add, remove)
 }

@@ -185,6 +185,9 @@ func (t *TCP) greetBack(conn net.Conn) (*wire, *greeting, uint16, error) {
 	if forged := judgeClaim(w.conn, hello); forged != nil {
 		no = forged
 	}
+	if no == nil {
+		no = t.judgeMember(hello, hello.byAddress)
+	}
 	answer := t.greeting(greetWelcome, cluster)
 	answer.expected = hello.self
 	answer.class = hello.class

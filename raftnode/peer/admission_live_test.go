@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -17,7 +18,7 @@ func rawDialFrom(t testing.TB, ip, address string) *rawConn {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}, Timeout: patience}
 	conn, err := d.Dial("tcp", address)
 	if err != nil {
-		t.Skipf("no address but 127.0.0.1 on this system: %v", err)
+		sample.Unavailable(t, "no address but 127.0.0.1 on this system: %v", err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(patience))

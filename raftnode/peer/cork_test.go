@@ -61,7 +61,7 @@ func TestWritesBesideTheWriter(t *testing.T) {
 	if direct == 0 || left == 0 {
 		t.Errorf("%d frames were written without the writer, %d only in part", direct, left)
 	}
-	w.close(closeShutdown, errShutdown) // the writer closes the sending half after the last frame
+	_ = there.SetReadDeadline(time.Now().Add(patience))
 	in := bufio.NewReader(there)
 	for i := range frames {
 		h, payload, err := readFrame(in, math.MaxInt32)

@@ -30,9 +30,12 @@ const (
 
 	flagRenewal = 1
 
-	protocolMin = 1
-	protocolMax = 1
+	protocolMin = ProtocolFirst
+	protocolMax = 2 // the same frames; it shows that the node knows kv.Level3
 )
+
+// ProtocolFirst is the peer protocol of the releases up to kv.Level2.
+const ProtocolFirst = 1
 
 // greeting is the body of a hello, a welcome or a refusal.
 type greeting struct {
@@ -273,9 +276,23 @@ type PeerInfo struct {
 	// by the time that the greeting travelled.
 	Skew     time.Duration
 	Incoming bool // it dialled us
+	Protocol int  // the newest peer protocol that both nodes speak
 }
 
 func infoOf(g *greeting, incoming bool) PeerInfo {
 	skew := time.Duration(g.clockUs-time.Now().UnixMicro()) * time.Microsecond
-	return PeerInfo{ID: g.self, Cluster: g.cluster, Advertise: g.advertise, Skew: skew, Incoming: incoming}
+	return PeerInfo{ID: g.self, Cluster: g.cluster, Advertise: g.advertise, Skew: skew, Incoming: incoming,
+		Protocol: int(min(g.versionMax, protocolMax))}
+}
+
+// judgeMember asks Options.Admit about the node that sent a greeting. A connection for one call is
+// always allowed, so that the answer to a request to join can explain a refusal.
+func (t *TCP) judgeMember(g *greeting, byAddress bool) *refusalError {
+	if t.opts.Admit == nil || byAddress || !fellows(g.cluster, t.opts.ClusterID()) {
+		return nil
+	}
+	if err := t.opts.Admit(infoOf(g, g.kind == greetHello)); err != nil {
+		return &refusalError{reason: refuseVersion, by: g.self, text: err.Error()}
+	}
+	return nil
 }

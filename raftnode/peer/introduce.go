@@ -12,6 +12,11 @@ func (t *TCP) introduce(ctx context.Context, conn net.Conn, hello *greeting) (*w
 		return nil, nil, err
 	}
 	welcome, err := greet(w, hello)
+	if err == nil {
+		if no := t.judgeMember(welcome, hello.byAddress); no != nil {
+			return w, nil, no
+		}
+	}
 	return w, welcome, err
 }
 

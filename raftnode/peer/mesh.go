@@ -39,8 +39,18 @@ const (
 	MethodReport Method = 66
 	MethodAdmin  Method = 67
 
+	// Relay. Each class has a method that carries the requests of that class.
+	MethodRelayBulk    Method = 30
+	MethodRelayRaft    Method = 31
+	MethodRelayData    Method = 47
+	MethodRelayWatch   Method = 63
+	MethodPing         Method = 94
+	MethodRelayControl Method = 95
+
 	// internal/server
-	MethodAudit Method = 96 // the newest entries of the audit log
+	MethodAudit    Method = 96  // the newest entries of the audit log
+	MethodDiskFull Method = 98  // the sender's disk is full
+	MethodEtcdURL  Method = 110 // where the node serves a keyspace to etcd's clients; from level 3 on
 )
 
 // frameOverheadMax is what a frame adds to its payload, with room to grow.
@@ -84,7 +94,7 @@ func (c Class) String() string {
 // ClassOf returns the class of a method.
 func ClassOf(m Method) Class {
 	switch {
-	case m == MethodSnapshotChunk:
+	case m == MethodSnapshotChunk, m == MethodRelayBulk:
 		return ClassBulk
 	case m < 32:
 		return ClassRaft

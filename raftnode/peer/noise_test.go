@@ -8,7 +8,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/quorate-db/quorate/internal/sample"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 )
 

@@ -29,6 +29,9 @@ type Options struct {
 	Security Security
 	// Directory finds a node's address. It must not block.
 	Directory func(kv.NodeID) (address string, ok bool)
+	// Admit returns an error to refuse a connection with a member of the cluster; nil = none is
+	// refused. It must not block.
+	Admit func(PeerInfo) error
 
 	Logger *slog.Logger // nil = no log
 	Hooks  Hooks

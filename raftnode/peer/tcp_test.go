@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/simnet/meshtest"
+	"github.com/quorate-db/quorate/internal/testing/simnet/meshtest"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )

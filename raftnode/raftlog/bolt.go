@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	boltFile = "raft.db"
-	boltTemp = "raft.db.new"
+	boltFile    = "raft.db"
+	boltTemp    = "raft.db.new"
+	boltDamaged = "raft.db.damaged"
 	// boltLockTimeout bounds the wait for another process that has the file open.
 	boltLockTimeout = 2 * time.Second
 )
@@ -26,8 +27,7 @@ const (
 // Bolt is the log and the stable values of one replica in its own raft-boltdb file. It adds the
 // invariants of this package. It refuses gaps and so may report itself as monotonic, which the
 // library needs to avoid a livelock after installing a snapshot. It adds checksums, which
-// bolt's data pages lack. Most damage to bolt's structure makes bolt panic when the file is
-// opened.
+// bolt's data pages lack. OpenBolt reads the whole file, and reports damage as kv.CodeCorrupt.
 type Bolt struct {
 	replica replica
 	inner   *raftboltdb.BoltStore
@@ -43,6 +43,8 @@ func OpenBolt(dir string, shard kv.ShardID, incarnation uint64) (*Bolt, error) {
 			return nil, boltError("create", err)
 		}
 	} else if err != nil {
+		return nil, boltError("open", err)
+	} else if err := checkBoltFile(path); err != nil {
 		return nil, boltError("open", err)
 	}
 	inner, err := openBoltFile(path)
@@ -111,7 +113,7 @@ func createBolt(dir string) error {
 // RemoveBolt deletes the files that OpenBolt created in a directory, and the directory if it is
 // then empty. The Bolt must be closed.
 func RemoveBolt(dir string) error {
-	for _, name := range []string{boltFile, boltTemp} {
+	for _, name := range []string{boltFile, boltTemp, boltDamaged} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return boltError("remove", err)
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate-db/quorate/internal/sample"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -261,5 +261,43 @@ func TestFlippedBitsInBolt(t *testing.T) {
 	must(t, RemoveBolt(dir))
 	if _, err := os.Stat(dir); err == nil {
 		t.Fatal("the directory is still there")
+	}
+}
+
+// A damaged page of a bolt file is an error, never a panic, and an empty file can take its place.
+func TestDamagedPagesInBolt(t *testing.T) {
+	dir := t.TempDir()
+	b, err := OpenBolt(dir, 1, 1)
+	must(t, err)
+	must(t, b.StoreLogs(entries(1, 300, 1)))
+	must(t, b.Close())
+	path := filepath.Join(dir, boltFile)
+	good, err := os.ReadFile(path)
+	must(t, err)
+	files := [][]byte{nil, good[:3*os.Getpagesize()]}
+	for page := 0; page < len(good); page += os.Getpagesize() {
+		for _, fill := range []byte{0, 0x5a} {
+			for _, from := range []int{0, 12, 16, 2000} { // the header, its count of further pages, the elements, the content
+				bad := bytes.Clone(good)
+				copy(bad[page+from:], bytes.Repeat([]byte{fill}, 512))
+				files = append(files, bad)
+			}
+		}
+	}
+	refused := 0
+	for _, bad := range files {
+		must(t, os.WriteFile(path, bad, 0o600))
+		b, err := OpenBolt(dir, 1, 1)
+		if err != nil {
+			refused++
+			wantCode(t, err, kv.CodeCorrupt)
+			must(t, SetBoltAside(dir))
+			b, err = OpenBolt(dir, 1, 1)
+			must(t, err)
+		}
+		must(t, b.Close())
+	}
+	if refused < 20 {
+		t.Errorf("only %d of %d files were refused", refused, len(files))
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate-db/quorate/internal/faultfs"
+	"github.com/quorate-db/quorate/internal/testing/faultfs"
 	"github.com/quorate-db/quorate/kv"
 )
 

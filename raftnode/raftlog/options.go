@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-db/quorate/internal/pebblepace"
 )
 
 // Options configures a Shared. The zero value is valid.
@@ -66,10 +68,9 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// pebbleOptions tunes Pebble for logs: entries are written once, read back
-// rarely (the entry cache has the tail), and deleted by range from the front, so
-// tables are left alone for as long as reads stay cheap and are then dropped
-// whole.
+// pebbleOptions tunes Pebble for logs: entries are written once, read back rarely (the entry cache
+// has the tail), and deleted by range from the front. So tables stay in level 0, where each is a
+// layer, until most of their entries are deleted and Reclaim copies the rest.
 func (o Options) pebbleOptions(fs vfs.FS, f *fence) *pebble.Options {
 	p := &pebble.Options{
 		FS:     fencedFS{FS: fs, fence: f},
@@ -80,15 +81,11 @@ func (o Options) pebbleOptions(fs vfs.FS, f *fence) *pebble.Options {
 		MemTableSize:                uint64(o.MemTableBytes),
 		MemTableStopWritesThreshold: memTablesMax,
 		CacheSize:                   o.BlockCacheBytes,
-		L0CompactionThreshold:       8,
-		L0StopWritesThreshold:       64,
+		L0CompactionThreshold:       96, // Pebble compacts at half as many layers
+		L0StopWritesThreshold:       192,
 		LBaseMaxBytes:               256 << 20,
 		MaxOpenFiles:                256,
 	}
-	// The default scheduler checks ten times a second whether it may run more concurrent
-	// compactions, and leaks its goroutine when Open fails. This is the same scheduler without
-	// that goroutine, because exactly one compaction is allowed here.
-	p.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	if o.FlushDelay > 0 {
 		p.FlushDelayDeleteRange = o.FlushDelay
 	}
@@ -110,6 +107,7 @@ func (o Options) pebbleOptions(fs vfs.FS, f *fence) *pebble.Options {
 		},
 		WriteStallEnd: func() { logger.Warn("raft log: writes continue") },
 	}
+	pebblepace.Apply(p)
 	return p
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate-db/quorate/internal/faultfs"
+	"github.com/quorate-db/quorate/internal/testing/faultfs"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -152,8 +152,8 @@ func destroyed(t *testing.T, s *Store) {
 	}
 }
 
-// TestDestroyedDataLeavesTheDisk: destroyed data is removed without being read or rewritten,
-// except for the tables at its ends. The same holds for entries that are cut from a log.
+// TestDestroyedDataLeavesTheDisk: Reclaim frees the space of a destroyed log, and of entries that
+// are cut from a log.
 func TestDestroyedDataLeavesTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, err := OpenShared(vfs.NewMem(), "logs", Options{MemTableBytes: 256 << 10})
@@ -173,10 +173,12 @@ func TestDestroyedDataLeavesTheDisk(t *testing.T) {
 		full := db.Stats().DiskBytes
 		must(t, cut.DeleteRange(1, 498))
 		must(t, db.Tombstone(2))
-		time.Sleep(time.Minute) // of the bubble: flush, compact, clean up
+		time.Sleep(time.Minute) // of the bubble: flush
+		must(t, db.Reclaim(t.Context(), 2*40<<10))
+		time.Sleep(time.Minute) // clean up
 		synctest.Wait()
 		if left := db.Stats().DiskBytes; full < 40<<20 || left > full/3 {
-			t.Fatalf("%d bytes on disk, %d after almost all was deleted", full, left)
+			t.Errorf("%d bytes on disk, %d after almost all was deleted", full, left)
 		}
 		must(t, db.Close())
 	})

@@ -113,7 +113,9 @@ type ForwardPropose struct {
 	Versions  uint32                 `protobuf:"varint,3,opt,name=versions,proto3" json:"versions,omitempty"` // how many versions the command uses
 	Command   []byte                 `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`    // an encoded quorate.kv.Command, passed on as it is
 	// Present for COMMAND_LOCK, COMMAND_DECIDE and COMMAND_UNLOCK: their version is above it.
-	After         *uint64 `protobuf:"fixed64,5,opt,name=after,proto3,oneof" json:"after,omitempty"`
+	After *uint64 `protobuf:"fixed64,5,opt,name=after,proto3,oneof" json:"after,omitempty"`
+	// The kv.EntryFormat that the command needs, from 3 on. 0 = 2 if after is present, otherwise 1.
+	Format        uint32 `protobuf:"varint,6,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -179,6 +181,13 @@ func (x *ForwardPropose) GetCommand() []byte {
 func (x *ForwardPropose) GetAfter() uint64 {
 	if x != nil && x.After != nil {
 		return *x.After
+	}
+	return 0
+}
+
+func (x *ForwardPropose) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
 	}
 	return 0
 }
@@ -374,14 +383,15 @@ const file_router_routerpb_router_proto_rawDesc = "" +
 	"timeout_us\x18\x02 \x01(\x04R\ttimeoutUs\x12\"\n" +
 	"\flinearizable\x18\x03 \x01(\bR\flinearizable\x12(\n" +
 	"\x10max_staleness_us\x18\x04 \x01(\x04R\x0emaxStalenessUs\x121\n" +
-	"\arequest\x18\x05 \x01(\v2\x17.quorate.kv.ReadRequestR\arequest\"\xa0\x01\n" +
+	"\arequest\x18\x05 \x01(\v2\x17.quorate.kv.ReadRequestR\arequest\"\xb8\x01\n" +
 	"\x0eForwardPropose\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
 	"\n" +
 	"timeout_us\x18\x02 \x01(\x04R\ttimeoutUs\x12\x1a\n" +
 	"\bversions\x18\x03 \x01(\rR\bversions\x12\x18\n" +
 	"\acommand\x18\x04 \x01(\fR\acommand\x12\x19\n" +
-	"\x05after\x18\x05 \x01(\x06H\x00R\x05after\x88\x01\x01B\b\n" +
+	"\x05after\x18\x05 \x01(\x06H\x00R\x05after\x88\x01\x01\x12\x16\n" +
+	"\x06format\x18\x06 \x01(\rR\x06formatB\b\n" +
 	"\x06_after\"\x95\x01\n" +
 	"\vForwardTail\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x17\n" +

@@ -22,8 +22,7 @@ import (
 var (
 	// ErrNotFound is returned by Get for a key that is not there.
 	ErrNotFound = errors.New("engine: not found")
-	// ErrCorrupt marks reads that met damaged files. The store must not be
-	// trusted any further.
+	// ErrCorrupt marks reads that met damaged files. See Verifier.
 	ErrCorrupt = errors.New("engine: corrupt")
 )
 
@@ -116,6 +115,7 @@ type Engine interface {
 // Metrics are figures of the whole engine.
 type Metrics struct {
 	DiskBytes        int64 // of all files
+	ObsoleteBytes    int64 // of those, what compactions replace and the engine frees by itself
 	MemtableBytes    int64
 	Tables           int64
 	CompactionDebt   int64 // bytes that compactions still have to move

@@ -5,13 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// tableBytes is where an ingestion starts a new table.
+// tableBytes is where an ingestion starts a new table, unless all tables are smaller.
 const tableBytes = 32 << 20
 
 // ingestion implements Ingestion by tables in the staging directory, which Pebble
@@ -45,7 +46,7 @@ func (in *ingestion) Add(key, value []byte) error {
 	}
 	in.last = append(in.last[:0], key...)
 	in.size += len(key) + len(value)
-	if in.size >= tableBytes {
+	if int64(in.size) >= min(tableBytes, slices.Max(in.e.opts.TargetFileSizes[:])) {
 		return in.fail(in.finishTable())
 	}
 	return nil

@@ -3,7 +3,6 @@ package engine
 import (
 	"errors"
 	"log/slog"
-	"strings"
 	"sync"
 	"time"
 
@@ -97,18 +96,22 @@ func (p *pace) flushFails() bool {
 	return p.flushes > 0
 }
 
-// delay returns how long the next attempt must wait.
-func (p *pace) delay() time.Duration {
+// delay returns how long the next attempt must wait. A flush does not wait for compactions that fail:
+// it needs less room than they do.
+func (p *pace) delay(flush bool) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	failures := max(p.flushes, p.compactions)
+	failures := p.flushes
+	if !flush {
+		failures = max(failures, p.compactions)
+	}
 	if failures == 0 {
 		return 0
 	}
 	return min(paceMin<<min(failures-1, 10), paceMax)
 }
 
-// pacedFS delays the first step of a flush or compaction, which creates a table, after a
+// pacedFS delays the first step of a flush or compaction, which creates a file, after a
 // failure. Pebble holds no locks there.
 type pacedFS struct {
 	FS
@@ -116,8 +119,8 @@ type pacedFS struct {
 }
 
 func (f pacedFS) Create(name string, category vfs.DiskWriteCategory) (File, error) {
-	if strings.HasSuffix(name, ".sst") {
-		if d := f.pace.delay(); d > 0 {
+	if holdsData(name) {
+		if d := f.pace.delay(category == categoryFlush); d > 0 {
 			time.Sleep(d)
 		}
 	}

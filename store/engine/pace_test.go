@@ -90,8 +90,8 @@ func TestFlushBesideFailingCompactions(t *testing.T) {
 		p.compactionEnded(noRoom)
 		p.fail(noRoom)
 	}
-	if p.flushFails() || p.delay() == 0 {
-		t.Fatalf("after failed compactions: flush fails %t, delay %s", p.flushFails(), p.delay())
+	if p.flushFails() || p.delay(false) == 0 || p.delay(true) > 0 {
+		t.Fatalf("after failed compactions: flush fails %t, delay %s", p.flushFails(), p.delay(false))
 	}
 	for i := range 3 {
 		failure := p.nextFailure()
@@ -108,7 +108,51 @@ func TestFlushBesideFailingCompactions(t *testing.T) {
 	}
 	p.flushEnded(nothing)
 	p.compactionEnded(nil)
-	if p.flushFails() || p.delay() > 0 {
-		t.Fatalf("after successes: flush fails %t, delay %s", p.flushFails(), p.delay())
+	if p.flushFails() || p.delay(false) > 0 {
+		t.Fatalf("after successes: flush fails %t, delay %s", p.flushFails(), p.delay(false))
 	}
+}
+
+// A table that can neither be compacted nor have its statistics read is tried again a few times per second.
+func TestDamagedTableAtStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := Options{FS: NewMemFS(), Dir: "db", StagingDir: "staging", Split: cut, Logger: slog.New(slog.DiscardHandler)}
+		e, err := OpenPebble(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := e.NewBatch(false)
+		b.Set([]byte("k|"), []byte("v"))
+		if err := errors.Join(b.Commit(), b.Close(), e.Flush()); err != nil {
+			t.Fatal(err)
+		}
+		tables, err := e.(*pebbleEngine).tables()
+		if err = errors.Join(err, e.Close()); err != nil {
+			t.Fatal(err)
+		}
+		for path, infos := range tables {
+			f, err := o.FS.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := f.WriteAt(make([]byte, infos[0].Size/2), 0); errors.Join(err, f.Close()) != nil {
+				t.Fatal(err)
+			}
+		}
+		if e, err = OpenPebble(o); err != nil {
+			t.Fatal(err)
+		}
+		defer mustClose(t, e)
+		for range 2 * l0Compacted {
+			b := e.NewBatch(false)
+			b.Set([]byte("k|"), []byte("v"))
+			if err := errors.Join(b.Commit(), b.Close(), e.Flush()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Minute) // would never return beside a goroutine that does not pause
+		if n := e.Metrics().BackgroundErrors; n == 0 || n > 1000 {
+			t.Errorf("%d attempts in a minute", n)
+		}
+	})
 }

@@ -5,11 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+
+	"github.com/quorate-db/quorate/internal/pebblepace"
 )
 
 // formatVersion is pinned so that a newer library does not silently write what
@@ -51,10 +56,18 @@ type Options struct {
 type pebbleEngine struct {
 	db         *pebble.DB
 	opts       *pebble.Options // as given to pebble.Open; read-only
+	dir        string
 	stagingDir string
 	nextTable  atomic.Uint64 // numbers the staged tables of this process
 	failures   atomic.Int64
+	recent     recentWrites
 	pace       *pace
+	suspects   suspects
+
+	// One flush is requested at a time, and the callers that wait meanwhile share the next.
+	flushTurn    chan struct{} // holds a value during a flush
+	flushesBegun atomic.Uint64
+	flushedLast  uint64 // guarded by flushTurn; the number of the last flush that succeeded
 }
 
 // OpenPebble opens the engine in o.Dir, creating it if it is not there, and
@@ -66,13 +79,14 @@ func OpenPebble(o Options) (Engine, error) {
 	if err := emptyDir(o.FS, o.StagingDir); err != nil {
 		return nil, fmt.Errorf("engine: staging directory: %w", err)
 	}
-	e := &pebbleEngine{stagingDir: o.StagingDir, pace: newPace(o.Logger.With("part", "engine"))}
+	e := &pebbleEngine{dir: o.Dir, stagingDir: o.StagingDir, pace: newPace(o.Logger.With("part", "engine"))}
+	e.flushTurn = make(chan struct{}, 1)
 	cache := pebble.NewCache(orDefault(o.CacheBytes, cacheBytesDefault))
 	defer cache.Unref() // the database holds its own reference
 	e.opts = e.pebbleOptions(o, cache)
 	db, err := pebble.Open(o.Dir, e.opts)
 	if err != nil {
-		return nil, fmt.Errorf("engine: open %s: %w", o.Dir, mark(err))
+		return nil, fmt.Errorf("engine: open %s: %w", o.Dir, markOpen(err))
 	}
 	e.db = db
 	return e, nil
@@ -117,13 +131,16 @@ func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Opt
 		BackgroundError: func(err error) {
 			e.failures.Add(1)
 			e.pace.fail(err)
+			e.suspects.failed(err)
 		},
 		FlushEnd:      func(info pebble.FlushInfo) { e.pace.flushEnded(info.Err) },
 		CompactionEnd: func(info pebble.CompactionInfo) { e.pace.compactionEnded(info.Err) },
 		// Pebble's own default ends the process; a read that meets corruption
-		// returns an error, and the replica that gets it stops.
+		// returns an error, and Damaged finds out which keys it concerns.
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			log.log.Error("corruption found", "file", info.Path, "error", info.Details)
+			if e.suspects.add(info.Path) {
+				log.log.Error("corruption found", "file", info.Path, "error", info.Details.Error()) // without its stack trace
+			}
 		},
 		DiskSlow: func(info pebble.DiskSlowInfo) {
 			log.log.Warn("disk is slow", "file", info.Path, "duration", info.Duration)
@@ -133,7 +150,11 @@ func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Opt
 		},
 		WriteStallEnd: func() { log.log.Info("writes continue") },
 	}
+	pebblepace.Apply(opts)
 	opts.EnsureDefaults()
+	if u, err := o.FS.GetDiskUsage(o.StagingDir); err == nil { // a file system in memory has no size
+		fitDisk(opts, int64(u.TotalBytes))
+	}
 	return opts
 }
 
@@ -144,11 +165,23 @@ func mark(err error) error {
 		return nil
 	case errors.Is(err, pebble.ErrNotFound):
 		return ErrNotFound
-	case pebble.IsCorruptionError(err):
+	case pebblepace.Unreadable(err):
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	default:
 		return err
 	}
+}
+
+// markOpen is mark for the errors of pebble.Open, which does not mark as damage that a file is
+// missing, has the wrong size, or cannot be parsed.
+func markOpen(err error) error {
+	damaged := errors.Is(err, fs.ErrNotExist) || slices.ContainsFunc([]string{
+		"object size mismatch", "unknown to the objstorage provider", "malformed manifest", "pebble/record", "invalid key=value syntax",
+	}, func(text string) bool { return strings.Contains(err.Error(), text) })
+	if damaged {
+		return fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	return mark(err)
 }
 
 func emptyDir(fs FS, dir string) error {
@@ -178,14 +211,29 @@ func (e *pebbleEngine) NewIter(lower, upper []byte) (Iterator, error) {
 
 func (e *pebbleEngine) NewBatch(indexed bool) Batch {
 	if indexed {
-		return &pebbleBatch{b: e.db.NewIndexedBatch()}
+		return &pebbleBatch{e: e, b: e.db.NewIndexedBatch()}
 	}
-	return &pebbleBatch{b: e.db.NewBatch()}
+	return &pebbleBatch{e: e, b: e.db.NewBatch()}
 }
 
 func (e *pebbleEngine) NewSnapshot() Snapshot { return pebbleSnapshot{e.db.NewSnapshot()} }
 
 func (e *pebbleEngine) Flush() error {
+	before := e.flushesBegun.Load()
+	e.flushTurn <- struct{}{}
+	defer func() { <-e.flushTurn }()
+	if e.flushedLast > before {
+		return nil
+	}
+	number := e.flushesBegun.Add(1)
+	err := e.flush()
+	if err == nil {
+		e.flushedLast = number
+	}
+	return err
+}
+
+func (e *pebbleEngine) flush() error {
 	if e.pace.flushFails() {
 		// Pebble is repeating the flush. Asking for another would block once all memtables
 		// are full.
@@ -219,6 +267,7 @@ func (e *pebbleEngine) Metrics() Metrics {
 	}
 	return Metrics{
 		DiskBytes:        int64(m.DiskSpaceUsage()),
+		ObsoleteBytes:    int64(m.Table.Local.ObsoleteSize+m.Table.Local.ZombieSize) + m.Compact.InProgressBytes,
 		MemtableBytes:    int64(m.MemTable.Size),
 		Tables:           tables,
 		CompactionDebt:   int64(m.Compact.EstimatedDebt),
@@ -247,6 +296,7 @@ func (s pebbleSnapshot) Close() error { return mark(s.s.Close()) }
 // pebbleBatch implements Batch. Pebble's setters only fail on a closed or
 // read-only database; the first failure is kept for Commit.
 type pebbleBatch struct {
+	e   *pebbleEngine
 	b   *pebble.Batch
 	err error
 }
@@ -275,7 +325,12 @@ func (b *pebbleBatch) Commit() error {
 	if b.err != nil {
 		return b.err
 	}
-	return mark(b.b.Commit(pebble.NoSync))
+	records, bytes := int(b.b.Count()), b.b.Len()
+	if err := b.b.Commit(pebble.NoSync); err != nil {
+		return mark(err)
+	}
+	b.e.wrote(records, bytes)
+	return nil
 }
 
 func (b *pebbleBatch) Close() error { return mark(b.b.Close()) }

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/test/harness"
 )
@@ -38,7 +39,7 @@ func TestBuildCaches(t *testing.T) {
 func testCcache(t *testing.T, address, user string) {
 	for _, name := range []string{"ccache", "gcc"} {
 		if _, err := exec.LookPath(name); err != nil {
-			t.Skip(err)
+			sample.Unavailable(t, "%v", err)
 		}
 	}
 	if user != "" {

@@ -3,9 +3,11 @@
 package blackbox
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,8 +16,8 @@ import (
 	"github.com/quorate-db/quorate/test/harness"
 )
 
-// TestRefusals starts nodes that must not join a cluster. Each must exit with a clear reason,
-// and the cluster continues.
+// TestRefusals starts nodes that must not join a cluster. Each must give a clear reason, and the
+// cluster continues.
 func TestRefusals(t *testing.T) {
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 2})
 	t.Run("a name that is taken", func(t *testing.T) {
@@ -24,12 +26,12 @@ func TestRefusals(t *testing.T) {
 	t.Run("data of another cluster", func(t *testing.T) {
 		other := harness.Start(t, harness.Shape{Nodes: 3, Shards: 1})
 		stopAll(t, other)
-		refused(t, newNode(t, c, filepath.Join(other.DataDir, localcluster.Name(2)), "stranger"), 1, "but the node belongs to")
+		staysOut(t, c, newNode(t, c, filepath.Join(other.DataDir, localcluster.Name(2)), "stranger"))
 	})
 	t.Run("data of another cluster, alone", func(t *testing.T) {
 		other := harness.Start(t, harness.Shape{Nodes: 1, Shards: 1})
 		stopAll(t, other)
-		refused(t, newNode(t, c, filepath.Join(other.DataDir, localcluster.Name(1)), "stranger"), 1, "but the node belongs to")
+		staysOut(t, c, newNode(t, c, filepath.Join(other.DataDir, localcluster.Name(1)), "stranger"))
 	})
 	t.Run("data directory in use", func(t *testing.T) {
 		refused(t, newNode(t, c, filepath.Join(c.DataDir, localcluster.Name(1)), "twin"), 1, "in use by another process")
@@ -85,6 +87,32 @@ func refused(t *testing.T, args []string, code int, reason string) {
 	got := harness.Run(t, args...)
 	if got.Code != code || !strings.Contains(lastLines(got.Stderr, 3), reason) {
 		t.Errorf("exit code %d, want %d and a reason with %q:\n%s", got.Code, code, reason, lastLines(got.Stderr, 15))
+	}
+}
+
+// staysOut starts a member of another cluster. Its --join addresses may once have been those of its own
+// cluster, so it keeps running, and logs why it passes over them.
+func staysOut(t *testing.T, c *harness.Cluster, args []string) {
+	t.Helper()
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	cmd := exec.Command(harness.Binary(t), args...)
+	cmd.Stderr = log
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
+	harness.Eventually(t, "the reason in its log", func(context.Context) error {
+		if text, err := os.ReadFile(log.Name()); err != nil || !strings.Contains(string(text), "is not a node of this cluster") {
+			return fmt.Errorf("%v\n%s", err, lastLines(string(text), 5))
+		}
+		return nil
+	})
+	if nodes, err := c.Admin().Nodes(t.Context()); err != nil || len(nodes) != c.Size {
+		t.Errorf("the cluster has %d nodes: %v", len(nodes), err)
 	}
 }
 

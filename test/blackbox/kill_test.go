@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/localcluster"
-	"github.com/quorate-db/quorate/internal/sample"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/test/harness"
 )
 

@@ -5,10 +5,12 @@ package blackbox
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -16,8 +18,9 @@ import (
 	"github.com/quorate-db/quorate/test/harness"
 )
 
-// TestLockChangesHands stops the process that holds a lock with SIGSTOP. Another one takes over, and
-// the command of the first, which goes on writing, is refused. Lock and data lie in different shards.
+// TestLockChangesHands stops the process that holds a lock, and its supervisor, with SIGSTOP. Another one
+// takes over, and the command of the first, which goes on writing, is refused. Lock and data lie in
+// different shards.
 func TestLockChangesHands(t *testing.T) {
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 2})
 	shards := c.Layout(t).Shards
@@ -57,10 +60,17 @@ func TestLockChangesHands(t *testing.T) {
 		}
 	}
 
-	first := lock(`while "$1" put "$2" first; do sleep 0.1; done; exec sleep 1000`)
+	first := lock(`echo $PPID; while "$1" put "$2" first; do sleep 0.1; done; exec sleep 1000`)
 	harness.Eventually(t, "the first process writes", holds("first"))
 	second := lock(`"$1" put "$2" second`, "--wait", harness.WaitMax.String())
-	if err := first.Process.Signal(syscall.SIGSTOP); err != nil {
+	log, _ := os.ReadFile(out)
+	var supervisor int
+	if _, err := fmt.Sscan(string(log), &supervisor); err != nil {
+		t.Fatal(err)
+	}
+	resume := sync.OnceValue(func() error { return syscall.Kill(supervisor, syscall.SIGCONT) })
+	defer resume()
+	if err := errors.Join(syscall.Kill(supervisor, syscall.SIGSTOP), first.Process.Signal(syscall.SIGSTOP)); err != nil {
 		t.Fatal(err)
 	}
 	if err := second.Wait(); err != nil {
@@ -72,7 +82,7 @@ func TestLockChangesHands(t *testing.T) {
 	}
 
 	// When the first process goes on, it finds that the lock is lost, and ends its command.
-	if err := first.Process.Signal(syscall.SIGCONT); err != nil {
+	if err := errors.Join(resume(), first.Process.Signal(syscall.SIGCONT)); err != nil {
 		t.Fatal(err)
 	}
 	if err := first.Wait(); first.ProcessState.ExitCode() != 128+int(syscall.SIGTERM) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/quorate-db/quorate/client"
-	"github.com/quorate-db/quorate/internal/sample"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/test/harness"
 )
 

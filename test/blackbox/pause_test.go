@@ -4,7 +4,7 @@ package blackbox
 
 import (
 	"fmt"
-	"github.com/quorate-db/quorate/internal/sample"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 	"net/http"
 	"sync"

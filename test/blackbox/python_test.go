@@ -13,20 +13,21 @@ import (
 	"testing"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/test/harness"
 )
 
-// startPython starts the tests in clients/python, or skips the test where there is no Python.
+// startPython starts a module of tests in clients/python, or skips the test where there is no Python.
 // The channel receives their result.
-func startPython(t *testing.T, env ...string) <-chan error {
+func startPython(t *testing.T, module string, env ...string) <-chan error {
 	t.Helper()
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip(err)
+		sample.Unavailable(t, "%v", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*harness.WaitMax)
-	cmd := exec.CommandContext(ctx, python, "-B", "-W", "error", "-m", "unittest", "-v", "test_quorate")
+	cmd := exec.CommandContext(ctx, python, "-B", "-W", "error", "-m", "unittest", "-v", module)
 	cmd.Dir = filepath.Join(harness.Root(t), "clients", "python")
 	cmd.Env = append(os.Environ(), env...)
 	done := make(chan error, 1)
@@ -46,7 +47,7 @@ func startPython(t *testing.T, env ...string) <-chan error {
 func TestPythonClient(t *testing.T) {
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 2})
 	all := c.Client(t, client.Config{Timeout: kv.RequestTimeoutMax})
-	done := startPython(t, "QUORATE_ENDPOINT="+strings.Join(c.Endpoints(), ","), "QUORATE_FAILOVER=1")
+	done := startPython(t, "test_quorate", "QUORATE_ENDPOINT="+strings.Join(c.Endpoints(), ","), "QUORATE_FAILOVER=1")
 	var early error
 	harness.Eventually(t, "the Python client counts", func(ctx context.Context) error {
 		select {
@@ -73,10 +74,29 @@ func TestPythonClient(t *testing.T) {
 	}
 }
 
+// TestPythonFailures runs the tests against scripted nodes.
+func TestPythonFailures(t *testing.T) {
+	if err := <-startPython(t, "test_failures"); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestPythonPackage installs the client in every documented way, and checks a program against its stubs.
+func TestPythonPackage(t *testing.T) {
+	for _, check := range [][]string{{"python3", "-c", "import ensurepip"}, {"mypy", "--version"}, {"git", "--version"}} {
+		if err := exec.Command(check[0], check[1:]...).Run(); err != nil {
+			sample.Unavailable(t, "%v: %v", check, err)
+		}
+	}
+	if err := <-startPython(t, "test_package"); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestPythonClientSecured runs the same tests over HTTPS, with a token.
 func TestPythonClientSecured(t *testing.T) {
 	n := startSecured(t, true)
-	if err := <-startPython(t, "QUORATE_ENDPOINT="+n.endpoint, "QUORATE_TOKEN="+n.token, "QUORATE_CA_FILE="+n.ca); err != nil {
+	if err := <-startPython(t, "test_quorate", "QUORATE_ENDPOINT="+n.endpoint, "QUORATE_TOKEN="+n.token, "QUORATE_CA_FILE="+n.ca); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/internal/localcluster"
 	"github.com/quorate-db/quorate/internal/pki"
-	"github.com/quorate-db/quorate/internal/sample"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/test/harness"
 	"github.com/quorate-db/quorate/test/tap"
 )
@@ -149,13 +149,18 @@ func (p *callers) count(err error) {
 // end ends them, and is an error of the test if a request failed.
 func (p *callers) end(t *testing.T) (calls int) {
 	t.Helper()
+	harness.Eventually(t, "a hundred requests", func(context.Context) error {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.calls < 100 {
+			return fmt.Errorf("%d requests only", p.calls)
+		}
+		return nil
+	})
 	p.stop()
 	p.done.Wait()
 	for _, err := range p.failed {
 		t.Errorf("a request failed: %v", err)
-	}
-	if p.calls < 100 {
-		t.Errorf("%d requests only", p.calls)
 	}
 	return p.calls
 }

@@ -98,14 +98,21 @@ func testSplitBySize(t *testing.T, c *harness.Cluster, w *workload, d *dataset) 
 // testMerge merges shards by hand, some of them with parts that were merged before.
 func testMerge(t *testing.T, c *harness.Cluster, w *workload) {
 	c.Configure(t, client.ConfigChange{SplitBytes: ptr(int64(0)), MergeBytes: ptr(int64(0))})
+	// Splits by size that had begun still end, and would change the neighbours.
+	waitShards(t, c, func(int) bool { return true })
 	var gaps []time.Duration
 	for range 3 {
 		l := c.Layout(t)
-		n := len(l.Shards)
-		first := l.Shards[n/2-1]
+		first, second := l.Shards[len(l.Shards)/2-1], l.Shards[len(l.Shards)/2]
 		w.pulse.Lap()
 		quorate(t, c, "shards", "merge", first.ID.String())
-		waitShards(t, c, func(now int) bool { return now == n-1 })
+		harness.Eventually(t, "the merge", func(ctx context.Context) error {
+			s, err := c.Shares(ctx, 3)
+			if err == nil && slices.ContainsFunc(s.Shards, func(x client.Shard) bool { return x.ID == second.ID }) {
+				err = fmt.Errorf("shard %s is still there: %s", second.ID, &s)
+			}
+			return err
+		})
 		w.goOn(t, 50)
 		gaps = append(gaps, w.pulse.Lap()[0].Wait)
 	}

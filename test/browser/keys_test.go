@@ -1,7 +1,9 @@
 package browser
 
 import (
+	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -67,6 +69,7 @@ func TestKeys(t *testing.T) {
 		test func(t *testing.T, k *keys)
 	}{
 		{"keyboard", byKeyboard}, {"conflict", changedMeanwhile}, {"expiry", expiring}, {"binary", notText}, {"live", live},
+		{"pages", pages}, {"direction marks", directionMarks},
 	} {
 		t.Run(run.name, func(t *testing.T) {
 			k := &keys{open(t, c.Endpoints(), "/"), c.Endpoint(1)}
@@ -167,4 +170,42 @@ func notText(t *testing.T, k *keys) {
 	k.shows("ff 00 50 4e 47")
 	k.do(button("Delete"), button("Delete for good?"))
 	k.until("deleted", func(view) bool { return k.get("image").Status == http.StatusNotFound })
+}
+
+// pages turns the pages of a list. A later page follows changes like the first.
+func pages(t *testing.T, k *keys) {
+	for i := range 105 {
+		k.put(fmt.Sprintf("many/%03d", i), "", "1")
+	}
+	k.do(chromedp.SetValue("#find", ""), chromedp.SendKeys("#find", "many/"))
+	k.shows("many/049Page 1Next page")
+	k.do(button("Next page"))
+	k.shows("All keysmany/050")
+	k.do(button("Next page"))
+	k.shows("many/104Previous pagePage 3")
+	k.put("many/new", "", "1")
+	k.shows("many/newPrevious pagePage 3")
+	if v := k.look(); strings.Contains(v.Keys, "Next page") {
+		t.Errorf("the last page has a next one: %s", v.Keys)
+	}
+	k.do(button("Previous page"))
+	k.shows("many/099Previous pagePage 2")
+}
+
+// directionMarks opens a key that would read as "marks/invoiceexe.pdf".
+func directionMarks(t *testing.T, k *keys) {
+	const key, stored = "marks/invoice\u202efdp.exe", "pay \u202e001"
+	k.put(url.PathEscape(key), "", stored)
+	k.do(chromedp.SetValue("#find", ""), chromedp.SendKeys("#find", "marks/"))
+	k.shows("marks/invoice⟨U+202E⟩fdp.exe")
+	k.do(chromedp.Click("#keys li:last-child button"))
+	k.shows("pay ⟨U+202E⟩001")
+	if v := k.look(); strings.Contains(v.Keys, "\u202e") {
+		t.Errorf("the page has a direction mark: %q", v.Keys)
+	}
+	k.do(button("Save"))
+	k.shows("Saved")
+	if a := k.get(url.PathEscape(key)); a.Body != stored {
+		t.Errorf("saving has changed the value: %+v", a)
+	}
 }

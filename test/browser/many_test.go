@@ -21,6 +21,7 @@ import (
 type generated struct {
 	httpd.Data
 	httpd.Admin
+	httpd.RuleKeeper
 	address string
 }
 
@@ -60,6 +61,7 @@ func (g generated) Cluster(context.Context) (kv.ClusterInfo, error) {
 	return kv.ClusterInfo{Nodes: manyNodes, NodesAlive: manyNodes - 1, Shards: manyShards, ShardsWithLeader: manyShards, ReplicationFactor: 3}, nil
 }
 
+func (generated) Rules(context.Context) ([]kv.Rule, error)                { return nil, nil }
 func (generated) Problems(context.Context) ([]kv.Problem, error)          { return nil, nil }
 func (generated) Events(context.Context, uint64, int) ([]kv.Event, error) { return nil, nil }
 func (generated) Config(context.Context) (kv.ClusterConfig, error) {

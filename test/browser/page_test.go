@@ -48,6 +48,8 @@ type view struct {
 	Sub      string
 	Served   string     // which node the page uses
 	Todo     string     // what it advises
+	Figures  string     // the row of figures
+	Story    string     // the events
 	Pulse    string     // the requests of the pulse, summed up
 	Machines []string   // the names over the columns
 	Rows     [][]string // the cells of each shard, by machine
@@ -59,6 +61,7 @@ const look = `(() => {
 	const text = q => document.querySelector(q)?.textContent ?? '', all = (of, q) => [...of.querySelectorAll(q)], at = document.activeElement;
 	return {
 		Title: text('#title'), Sub: text('#sub'), Served: text('#served'), Todo: text('#todo'), Pulse: text('#pulse .note'), Keys: text('#keys'),
+		Figures: all(document, '#vitals dt, #vitals dd').map(e => e.textContent).join(' '), Story: text('#story'),
 		Machines: all(document, '#racks thead b').map(e => e.textContent),
 		Rows: all(document, '#racks tbody tr').map(tr => all(tr, 'td').map(td => td.textContent)),
 		Focus: at?.id || at?.textContent || '',

@@ -28,7 +28,8 @@ func TestScreenshots(t *testing.T) {
 		harness.MustDo(t, http.MethodPut, c.Endpoint(1)+"/v1/kv/"+key, "value of "+key, limit)
 	}
 	c.WaitSettled(t)
-	p := open(t, c.Endpoints(), "/", chromedp.EmulateViewport(1280, 800))
+	harness.Run(t, "backup", t.TempDir(), "--endpoint", c.Endpoint(1))
+	p := open(t, c.Endpoints(), "/", chromedp.EmulateViewport(1280, 880))
 	shoot := func(name string) {
 		t.Helper()
 		ctx, cancel := deadline(p)

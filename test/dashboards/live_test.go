@@ -54,6 +54,9 @@ func TestEveryExpressionHasData(t *testing.T) {
 		}
 		return nil
 	})
+	if _, err := c.Client(t, client.Config{Timeout: time.Minute}).SetKeyspace(t.Context(), "apps", client.KeyspaceOrder{}); err != nil {
+		t.Fatal(err)
+	}
 	traffic(t, c)
 	outage(t, c, p)
 	traffic(t, c)

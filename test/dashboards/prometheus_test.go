@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/test/harness"
 )
 
@@ -26,7 +27,7 @@ func tool(t testing.TB, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
-		t.Skipf("%s is not installed (Debian: prometheus)", name)
+		sample.Unavailable(t, "%s is not installed (Debian: prometheus)", name)
 	}
 	return path
 }

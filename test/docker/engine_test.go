@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/test/harness"
 )
 
@@ -63,14 +64,14 @@ func engine(t *testing.T) []string {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if _, err := command(ctx, "", nil, "docker", "version", "--format", "{{.Server.Version}}"); err != nil {
-		t.Skipf("no Docker engine answers: %v", err)
+		sample.Unavailable(t, "no Docker engine answers: %v", err)
 	}
 	for _, candidate := range [][]string{{"docker", "compose"}, {"docker-compose"}} {
 		if _, err := command(ctx, "", nil, append(candidate, "version")...); err == nil {
 			return candidate
 		}
 	}
-	t.Skip("neither docker compose nor docker-compose is there")
+	sample.Unavailable(t, "neither docker compose nor docker-compose is there")
 	return nil
 }
 

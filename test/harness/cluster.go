@@ -27,6 +27,7 @@ type Shape struct {
 	ReplicationFactor int
 	Spare             int // nodes that may be added later
 	DataDir           string
+	Binary            string                           // "" = that of this source tree
 	Plain             bool                             // no cluster secret
 	Zones             []string                         // of node i: Zones[(i-1) % len]; empty = none
 	Args              []string                         // for every node
@@ -62,11 +63,14 @@ func Describe(t testing.TB, s Shape) *Cluster {
 	if s.DataDir == "" {
 		s.DataDir = t.TempDir()
 	}
+	if s.Binary == "" {
+		s.Binary = Binary(t)
+	}
 	room := s.Nodes + s.Spare
 	first := FreePorts(t, 2*room, 0)
 	c := &Cluster{Size: s.Nodes, room: room, DataDir: s.DataDir, stopped: map[int]int{}}
 	o := localcluster.Options{
-		Binary: Binary(t), Nodes: s.Nodes, HTTPPort: first, PeerPort: first + room, DataDir: s.DataDir,
+		Binary: s.Binary, Nodes: s.Nodes, HTTPPort: first, PeerPort: first + room, DataDir: s.DataDir,
 		Shards: s.Shards, ReplicationFactor: s.ReplicationFactor, Zones: s.Zones, ExtraArgs: s.Args,
 	}
 	if !s.Plain {
@@ -157,6 +161,8 @@ func (c *Cluster) Client(t testing.TB, cfg client.Config) *client.Client {
 	t.Helper()
 	if len(cfg.Endpoints) == 0 {
 		cfg.Endpoints = c.Endpoints()
+	} else {
+		cfg.EndpointsOnly = !cfg.RouteToLeader
 	}
 	made, err := client.New(cfg)
 	if err != nil {

@@ -143,13 +143,14 @@ func Await(ctx context.Context, limit time.Duration, check func(ctx context.Cont
 	defer cancel()
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
+	deadline, _ := ctx.Deadline() // a connection may see it pass before ctx does
 	var before error
 	for {
 		err := check(ctx)
 		switch {
 		case err == nil:
 			return nil
-		case ctx.Err() != nil && before != nil:
+		case (ctx.Err() != nil || !time.Now().Before(deadline)) && before != nil:
 			return fmt.Errorf("%w; before: %w", err, before) // the last try was cut off
 		}
 		before = err

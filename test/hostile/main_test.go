@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/client"
-	"github.com/quorate-db/quorate/internal/sample"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/test/harness"
 	"github.com/quorate-db/quorate/test/load"
@@ -34,7 +34,8 @@ const (
 
 func TestHostileLoad(t *testing.T) {
 	// With a cluster secret, attackers of the peer port would not get beyond its TLS handshake.
-	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 4, Plain: true})
+	// The default of --memory depends on the machine, and caches that fill are no leak.
+	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 4, Plain: true, Args: []string{"--memory", "48MiB"}})
 	fill(t, c)
 	pulse := load.StartPulse(t, c.Endpoints(), load.PulseKeys())
 	before := make([]int64, c.Size+1)

@@ -75,7 +75,7 @@ func Start(t testing.TB, opts Options, h *history.Recorder) *Load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &Load{opts: opts, history: h, limiter: rate.NewLimiter(rate.Limit(opts.Rate), opts.Clients), cancel: cancel}
 	for id := range opts.Clients {
-		cfg := client.Config{Endpoints: opts.Endpoints, Token: opts.Token, Timeout: opts.Timeout, RouteToLeader: id%4 == 0}
+		cfg := client.Config{Endpoints: opts.Endpoints, Token: opts.Token, Timeout: opts.Timeout, RouteToLeader: id%4 == 0, EndpointsOnly: id%2 == 1}
 		if id%2 == 1 && !opts.Strict {
 			cfg.Endpoints = []string{opts.Endpoints[id/2%len(opts.Endpoints)]}
 			cfg.Retry.Attempts = 1

@@ -72,6 +72,7 @@ func StartPulse(t testing.TB, endpoints, keys []string) *Pulse {
 func StartPulseOf(t testing.TB, cfg client.Config, keys []string) *Pulse {
 	t.Helper()
 	cfg.Timeout = kv.RequestTimeoutMax // the test waits for an answer, and reports how long it took
+	cfg.EndpointsOnly = !cfg.RouteToLeader
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &Pulse{config: cfg, stop: cancel}
 	for _, key := range keys {

@@ -23,6 +23,7 @@ type Admin struct {
 	mu         sync.Mutex
 	operations []kv.Operation
 	problems   []kv.Problem
+	rules      []kv.Rule
 	events     []kv.Event
 	config     kv.ClusterConfig
 	steps      []kv.PlannedStep

@@ -336,6 +336,9 @@ func (s *Store) opLocked(op *kvpb.Op, res *kvpb.TxnResult) *kvpb.OpResult {
 	if op.TtlMs > 0 {
 		expires = s.version.Millis() + op.TtlMs
 	}
+	if op.KeepExpiry && old != nil {
+		expires = old.ExpiresMs
+	}
 	switch op.Kind {
 	case kvpb.OpKind_OP_GET:
 		out.Item = old

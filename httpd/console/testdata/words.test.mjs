@@ -1,6 +1,6 @@
 // What the console says, case by case. TestWords runs this file beside a copy of words.js.
 import assert from 'node:assert';
-import { digest, headline, advice, until, fold, dump } from './words.mjs';
+import { digest, headline, advice, until, fold, dump } from './words.js';
 
 const now = Date.parse('2026-12-17T14:00:10Z'), seen = '2026-12-17T14:00:06Z';
 function say(nodeCount, dead, rf, shards, lastSeen = seen) {

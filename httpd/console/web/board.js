@@ -59,8 +59,8 @@ export class Board {
   head(d, n) {
     const x = this.heads.get(n.id), used = n.disk_free ? n.disk_bytes / (n.disk_bytes + n.disk_free) : 0;
     x.th.className = n.alive ? '' : 'dead';
-    write(x.state, !n.alive ? (n.last_seen ? `gone ${span(d.now - Date.parse(n.last_seen))}` : 'no answer') : n.state !== 'active' ? n.state : used > .8 ? `disk ${Math.round(used * 100)}% full` : bytes(n.bytes));
-    x.state.classList.toggle('tight', n.alive && used > .8);
+    write(x.state, !n.alive ? (n.last_seen ? `gone ${span(d.now - Date.parse(n.last_seen))}` : 'no answer') : n.state !== 'active' ? n.state : n.disk_full ? 'disk full' : used > .8 ? `disk ${Math.round(used * 100)}% full` : bytes(n.bytes));
+    x.state.classList.toggle('tight', n.alive && (used > .8 || Boolean(n.disk_full)));
     x.th.title = `${n.name}, zone ${n.zone}, ${n.http_address}: ${count(n.replicas, 'copy', 'copies')}, leads ${number(n.leaders)}`;
   }
 
@@ -145,7 +145,7 @@ export class Board {
         h('ul', { class: 'commands' }, next && h('li', {}, `Let ${name(next.node)} lead`, command(`quorate shards transfer ${s.id} ${name(next.node)}`)),
           h('li', {}, 'Cut it in two', command(`quorate shards split ${s.id}`)))));
     }
-    write(td.querySelector('p'), `Shard ${s.id} holds about ${count(s.keys, 'key')} and serves ${number(s.reads_per_second)} reads and ${number(s.writes_per_second)} writes a second.`);
+    write(td.querySelector('p'), `Shard ${s.id} holds about ${count(s.keys, 'key')} and serves ${count(Math.round(s.reads_per_second), 'read')} and ${count(Math.round(s.writes_per_second), 'write')} a second.`);
     td.querySelectorAll('.facts > ul:not(.commands) span').forEach((el, i) => write(el, behind(order[i]) + (order[i].node === s.leader ? `, leads in term ${s.term}` : '')));
   }
 }

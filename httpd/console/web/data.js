@@ -1,8 +1,9 @@
 // Finding, reading and changing keys.
 import { h, write, command } from './dom.js';
-import { bytes, count, dump, span } from './words.js';
+import { bytes, count, dump, span, visible } from './words.js';
 import { Refused, Silent } from './api.js';
 const EDITABLE = 1 << 20; // bytes; browsers are slow with more in one field
+const PAGE = 50; // keys and folders
 const pause = ms => new Promise(r => setTimeout(r, ms));
 const path = key => '/v1/kv/' + encodeURIComponent(key);
 const when = etag => Number(BigInt(etag.replace(/\D/g, '')) >> 20n); // versions read like times: milliseconds above 20 bits
@@ -21,7 +22,7 @@ function field(raw) {
 
 export class Data {
   constructor(root, api, found, place) {
-    Object.assign(this, { root, api, found, place, prefix: '', key: null, asked: 0, live: false });
+    Object.assign(this, { root, api, found, place, prefix: '', listed: null, cursors: [], next: '', key: null, asked: 0, live: false });
     this.input = h('input', { id: 'find', type: 'search', placeholder: 'A key, or how it begins', autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', 'aria-controls': 'keys', oninput: () => this.typed() });
     this.input.addEventListener('keydown', e => { if (e.key === 'Enter') { e.preventDefault(); clearTimeout(this.wait); this.openKey(this.input.value); } });
     this.list = h('div', { id: 'keys', class: 'keys-list' });
@@ -55,7 +56,10 @@ export class Data {
       let events;
       try {
         const q = new URLSearchParams({ ...range, keys_only: 'true', wait: '2s', since });
-        ({ events, version: since } = await this.api.json('/v1/watch?' + q));
+        const res = await this.api.ask('/v1/watch?' + q), was = this.cluster;
+        ({ events, version: since } = await res.json());
+        this.cluster = res.headers.get('Quorate-Cluster') || was;
+        if (was && this.cluster !== was) events = [null]; // another cluster answers at this address
         begun = true;
       } catch (e) {
         if (e.status === 410) { // a key may be older than the changes that are kept; later, some were missed
@@ -74,29 +78,43 @@ export class Data {
   async browse(prefix, patient = false) {
     const turn = ++this.asked; // an answer that a later question has overtaken is dropped
     this.prefix = prefix; this.key = null; this.found(null);
-    const q = new URLSearchParams({ prefix, delimiter: '/', limit: '50', keys_only: 'true' });
-    if (this.live) q.set('snapshot', 'true'); // says from which version on to watch
-    let page;
-    try { page = await (await this.api.ask('/v1/kv?' + q, { patient })).json(); } catch (e) { return turn === this.asked && this.hint(e instanceof Refused && e.status === 403 ? 'Your token may not list these keys.' : 'The list cannot be read now.'); }
+    if (prefix !== this.listed) { this.listed = prefix; this.cursors = []; }
+    const list = async more => (await this.api.ask('/v1/kv?' + new URLSearchParams({ prefix, keys_only: 'true', ...more }), { patient })).json();
+    let page, since;
+    try {
+      // The version from which to watch is asked for apart: the cursor of a snapshot would keep later pages in the past.
+      if (this.live) since = (await list({ limit: 1, snapshot: 'true' })).at;
+      page = await list({ delimiter: '/', limit: PAGE, ...(this.cursors.length && { cursor: this.cursors.at(-1) }) });
+    } catch (e) {
+      if (turn !== this.asked) return;
+      this.listed = null;
+      return this.hint(e instanceof Refused && e.status === 403 ? 'Your token may not list these keys.' : 'The list cannot be read now.');
+    }
     if (turn !== this.asked) return;
-    if (page.at) this.watch({ prefix }, page.at, () => this.browse(prefix, true));
+    this.next = page.next;
+    if (since) this.watch({ prefix }, since, () => this.browse(prefix, true));
     const items = page.items, folders = page.common_prefixes || [], binary = items.filter(k => k.key == null).length + (page.common_prefixes_b64?.length || 0);
     const up = prefix.replace(/[^/]*\/?$/, ''), rows = [];
     if (prefix.endsWith('/')) rows.push(h('li', {}, h('button', { type: 'button', class: 'up', onclick: () => this.go(up) }, '← ', up || 'All keys')));
     for (const f of folders) rows.push(h('li', {}, h('button', { type: 'button', class: 'folder', onclick: () => this.go(f) }, f)));
     for (const k of items) if (k.key != null) rows.push(h('li', {}, h('button', { type: 'button', onclick: () => this.openKey(k.key) }, k.key)));
-    if (!items.length && !folders.length && !binary && !page.next) return this.show(prefix
+    if (!items.length && !folders.length && !binary && !page.next && !this.cursors.length) return this.show(prefix
       ? h('div', { class: 'hint' }, h('p', {}, 'No key begins like this.'), h('button', { type: 'button', class: 'quiet', onclick: () => this.openKey(prefix) }, `Create ${prefix}`))
       : h('div', { class: 'hint' }, h('p', {}, 'Nothing is stored yet. Write your first key:'), command(`curl -X PUT -d hello ${this.api.homes[0]}/v1/kv/first`), h('p', {}, 'Or type a name above and press Enter.')));
     this.show(h('ul', {}, rows), binary ? h('p', { class: 'hint' }, `${count(binary, 'key')} here ${binary > 1 ? 'are' : 'is'} not text and cannot be opened on this page.`) : '',
-      page.next ? h('p', { class: 'hint' }, 'More keys follow. Type to narrow them down.') : '');
+      page.next || this.cursors.length ? h('nav', { class: 'pages', 'aria-label': 'Pages of keys' },
+        this.cursors.length > 0 && h('button', { type: 'button', class: 'quiet', onclick: () => this.turn(this.cursors.slice(0, -1)) }, 'Previous page'),
+        h('span', {}, `Page ${this.cursors.length + 1}`),
+        page.next && h('button', { type: 'button', class: 'quiet', onclick: () => this.next && this.turn([...this.cursors, this.next]) }, 'Next page')) : '');
   }
+  /** turn shows another page, given the cursors that lead to it. */
+  turn(cursors) { this.cursors = cursors; this.next = ''; this.browse(this.prefix); }
   go(prefix) { this.input.value = prefix; this.browse(prefix).then(() => this.list.querySelector('button')?.focus()); }
 
   async openKey(key) {
     if (!key) return;
     const turn = ++this.asked;
-    this.input.value = key;
+    this.input.value = visible(key) === key ? key : ''; // a field would obey direction marks
     let res, raw;
     try { res = await this.api.ask(path(key)); raw = new Uint8Array(await res.arrayBuffer()); } catch (e) {
       if (turn === this.asked) e.status === 404 ? this.edit(key, undefined, null, e.problem.shard) : this.hint(e.message);
@@ -129,7 +147,8 @@ export class Data {
     const etag = headers?.get('ETag'), left = Math.round(this.expires - this.api.now());
     if (this.expires && left <= 0) return write(this.list.querySelector('.say-edit'), 'The key has expired. Open it again to create it anew.');
     const conditions = etag ? { 'If-Match': etag, 'Content-Type': headers.get('Content-Type') } : { 'If-None-Match': '*' };
-    if (!await this.change('PUT', this.expires ? `?ttl=${left}ms` : '', area.value, conditions)) return;
+    const lease = headers?.get('Quorate-Lease'); // a put without it would detach the key
+    if (!await this.change('PUT', lease ? `?lease=${lease}` : this.expires ? `?ttl=${left}ms` : '', area.value, conditions)) return;
     await this.openKey(this.key);
     const say = this.list.querySelector('.say-edit');
     if (say) write(say, 'Saved, on more than half of its machines.');
@@ -149,6 +168,7 @@ export class Data {
       h('button', { type: 'button', class: 'up', onclick: () => this.go(this.prefix) }, '← ', this.prefix || 'All keys'),
       area ? h('label', { for: 'value' }, key) : h('b', { class: 'mono' }, key),
       area || h('pre', { tabindex: '0', 'aria-label': 'The first bytes of the value' }, dump(raw.subarray(0, 128))),
+      area && visible(area.value) !== area.value && h('div', { class: 'hint marks' }, 'The field does not show some characters. With them, the stored value is:', h('pre', { tabindex: '0' }, area.value)),
       !area && h('p', { class: 'hint' }, raw.length > EDITABLE ? `${bytes(raw.length)} are too much to edit here.` : `${count(raw.length, 'byte')} that this page cannot edit without changing them.`),
       h('dl', {}, fact('Lives on', this.where), this.expires ? fact('Expires', this.left) : null,
         etag && fact('Version', h('dd', { class: 'mono', title: 'The ETag. Saving works only while the key has this version.' }, etag.replaceAll('"', ''), this.age = h('span')))),

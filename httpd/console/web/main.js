@@ -2,9 +2,12 @@
 import { API, Refused, Silent } from './api.js';
 import { Board } from './board.js';
 import { Data } from './data.js';
+import { Keyspaces } from './keyspaces.js';
 import { Pulse } from './pulse.js';
-import { h, write, command, star } from './dom.js';
-import { clock, digest, fold, headline, advice, range, tell, span } from './words.js';
+import { Vitals } from './vitals.js';
+import { drawZones } from './zones.js';
+import { h, write, address, command, star } from './dom.js';
+import { clock, digest, fold, formerNames, headline, advice, range, tell, span } from './words.js';
 
 const $ = id => document.getElementById(id), query = new URLSearchParams(location.search);
 let send = (...a) => fetch(...a), home = location.origin, tape = null;
@@ -24,14 +27,18 @@ addEventListener('securitypolicyviolation', () => {
 const EVENTS = 1000; // asked for at once, the most that a node returns
 const ROWS = 24; // shards that are shown at once
 const LIVE = 200; // shards up to which lists of keys follow changes: a watch has to hear from all of its range
-const api = new API(send, home), board = new Board($('racks'));
-let seen = null, heard = 0, events = [], turn = 0, served = '', config, version, locked = false;
+const api = new API(send, home), board = new Board($('racks')), vitals = new Vitals($('vitals'), api);
+const keyspaces = new Keyspaces($('keyspaces'), api);
+if (!tape) address(home);
+let seen = null, heard = 0, events = [], turn = 0, served = '', config, version, rules = [], locked = false;
 
 /** heardOf marks nodes that missed two reports as silent at once; the control plane waits 5 s before it calls them dead. */
 function heardOf(nodes) {
   const last = n => Date.parse(n.last_seen) || 0, newest = Math.max(...nodes.map(last));
   return nodes.map(n => ({ ...n, alive: n.alive && newest - last(n) < 2500 }));
 }
+/** byZone orders machines by zone, then by name. */
+const byZone = (a, b) => (a.zone || '').localeCompare(b.zone || '') || a.name.localeCompare(b.name, 'en', { numeric: true });
 /** text gives a shard whose borders are not UTF-8 some readable ones. */
 const text = s => ({ ...s, binary: s.start == null, start: s.start ?? atob(s.start_b64 || ''), end: s.end ?? (s.end_b64 && atob(s.end_b64)) });
 const nodeName = id => seen?.nodes.find(n => n.id === id)?.name, shardOf = id => seen?.shards.find(s => s.id === id);
@@ -93,13 +100,17 @@ function paint() {
       calm ? h('li', {}, h('a', { class: 'quiet', href: '?story' }, 'Watch what happens when a machine stops')) : '',
       stop ? h('li', {}, h('span', {}, 'Or stop one'), command(stop)) : '');
   }
+  if (!tape) address(api.homes[0]);
+  vitals.draw(seen, api.now());
   board.draw(d);
+  if (!tape) drawZones($('zones'), seen);
   data.follow();
 }
 
 function stories() {
+  const former = formerNames(events);
   const rows = fold(events).slice(-40).reverse().map(e => {
-    const { sign, parts } = tell(e, nodeName, shardName);
+    const { sign, parts } = tell(e, id => nodeName(id) || former.get(id), shardName);
     return h('li', {}, h('time', { datetime: e.time }, clock(Date.parse(e.time))), h('i', { class: sign && 'sign ' + sign, 'aria-hidden': 'true' }, sign === 'lead' ? star() : ''),
       h('p', {}, parts.map(p => typeof p === 'string' ? p : p.b ? h('b', {}, p.b) : h('code', {}, p.k))));
   });
@@ -121,7 +132,7 @@ async function beat() {
   try {
     const first = !seen;
     if (first) version = await api.json('/v1/version'); // alone: without a valid token one request is refused, not five
-    const [nodes, { shards, summary }, trouble, fresh] = await Promise.all([...['nodes', 'shards?top=' + ROWS, 'problems'].map(p => api.json('/v1/' + p)), news()]);
+    const [nodes, { shards, summary }, trouble, cluster, fresh] = await Promise.all([...['nodes', 'shards?top=' + ROWS, 'problems', 'cluster'].map(p => api.json('/v1/' + p)), news()]);
     const all = shards.length === summary.shards;
     if (!all) { // the shard of the open key and the one in the open row need not be among those
       const wanted = [...new Set([board.found, board.open])].filter(id => id && !shards.some(s => s.id === id));
@@ -129,13 +140,16 @@ async function beat() {
     }
     if (first || turn++ % 10 === 0 || served !== api.homes[0]) { // what changes seldom
       [config, version] = await Promise.all([api.json('/v1/config'), api.json('/v1/version')]); served = api.homes[0];
+      if (!tape) rules = await api.json('/v1/rules').then(r => r.rules, () => rules); // a node of an older release has no such route
     }
-    seen = { version, config, summary, problems: trouble.problems,
-      nodes: (all ? heardOf(nodes.nodes) : nodes.nodes).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true })), // the summary counts as the nodes do
+    seen = { version, config, rules, cluster, summary, problems: trouble.problems,
+      nodes: (all ? heardOf(nodes.nodes) : nodes.nodes).sort(byZone), // the summary counts as the nodes do
       shards: shards.map(text).sort((a, b) => a.start < b.start ? -1 : 1) };
     data.live = !tape && summary.shards <= LIVE;
     api.know(seen.nodes); heard = api.now();
     $('gate').hidden = true; document.body.classList.remove('stale', 'blank'); if (first) pulse.draw();
+    if (!tape && turn % 5 === 0) keyspaces.refresh();
+    vitals.measure(); // the next beat shows the result
     paint();
     if (fresh.length || first) {
       if (!tape && !first) fresh.forEach(e => {

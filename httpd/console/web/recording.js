@@ -8,7 +8,6 @@ export const chapters = [
 export const end = 62;
 
 const NODES = ['node1', 'node2', 'node3', 'node4', 'node5'];
-const ZONES = ['a', 'b', 'c', 'a', 'b'];
 const SHARDS = [ // id, first key, MB, thousands of keys, reads, writes, machines (the first leads)
   [1, '', 61, 310, 84, 12, [1, 2, 3]], [2, 'cart/m', 64, 322, 91, 15, [2, 4, 5]],
   [3, 'order/2', 118, 402, 143, 58, [3, 1, 5]], [4, 'order/6', 97, 351, 120, 44, [4, 3, 2]],
@@ -64,9 +63,10 @@ function world(t) {
 const documents = {
   nodes: w => ({ nodes: w.nodes.map(n => {
     const held = w.shards.filter(s => s.on.includes(n.n)), bytes = held.reduce((a, s) => a + s.bytes, 0), led = w.shards.filter(s => s.leader === n.n);
-    return { id: id(n.n), name: n.name, zone: ZONES[n.n - 1] || 'a', http_address: `127.0.0.1:700${n.n}`, peer_address: `127.0.0.1:710${n.n}`, release: 'v0.9.0',
+    return { id: id(n.n), name: n.name, zone: 'a', http_address: `127.0.0.1:700${n.n}`, peer_address: `127.0.0.1:710${n.n}`, release: 'v0.9.0',
       alive: n.alive, last_seen: iso(n.seen), draining: false, meta_role: n.n < 4 ? 'voter' : '', replicas: held.length, leaders: led.length,
-      disk_bytes: bytes * 1.2, disk_free: 8 * 1024 * MB - bytes * 1.2, bytes, state: 'active',
+      disk_bytes: bytes * 1.2, disk_free: 8 * 1024 * MB - bytes * 1.2, bytes, state: 'active', level: 3,
+      disk_size: 8 * 1024 * MB, live_bytes: bytes * .9, history_bytes: bytes * .1, log_bytes: bytes * .2, reclaimable_bytes: 0,
       reads_per_second: led.reduce((a, s) => a + s.r, 0), writes_per_second: led.reduce((a, s) => a + s.w, 0) };
   }) }),
   shards: w => ({ summary: { shards: w.shards.length }, shards: w.shards.map((s, i) => ({
@@ -82,6 +82,7 @@ const documents = {
       command: left > 0 ? undefined : `quorate nodes remove ${n.name}` };
   }) }),
   events: w => ({ events: w.events.map(([s, kind, n, shard, detail], i) => ({ seq: i + 1, time: iso(s), kind, node: n ? id(n) : undefined, shard: shard || undefined, detail })) }),
+  cluster: () => ({ level: 3, last_backup: iso(-7320) }),
   version: () => ({ release: 'v0.9.0', go: 'go1.26.1', node: id(1) }),
   config: () => ({ revision: 7, replication_factor: 3, dead_grace: '10s', split_bytes: 256 * MB, auto_balance: true }),
 };
@@ -105,6 +106,8 @@ export function recording(clock) {
     const u = new URL(url, 'http://x'), t = clock(), w = world(t), method = options.method || 'GET';
     const name = u.pathname.split('/')[2];
     const date = { Date: new Date(T0 + t * 1000).toUTCString(), 'Quorate-Recorded-Now': String(T0 + t * 1000) };
+    if (u.pathname === '/metrics') return answer(200, [['0.001', .3], ['0.0025', .8], ['0.005', .97], ['0.01', 1], ['+Inf', 1]]
+      .map(([le, share]) => `quorate_operation_seconds_bucket{op="get",le="${le}"} ${Math.round(share * t * 500)}\n`).join(''), date);
     if (name !== 'kv') return answer(200, documents[name](w, t), date);
     const key = decodeURIComponent(u.pathname.slice(7));
     if (!key && u.pathname.length <= 7) {

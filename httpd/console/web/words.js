@@ -78,6 +78,20 @@ export function advice(problems, nodes) {
   return out.length ? out.slice(0, 4) : [{ say: 'Nothing needs you.' }];
 }
 
+/** visible names the characters that reorder or hide the text around them: controls and direction marks. */
+export const visible = text => text.replace(/(?![\n\t])[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu,
+  c => `⟨U+${c.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')}⟩`);
+
+/** addressed adds the endpoint to a command that talks to a cluster, so that it does not go to the default one. */
+export function addressed(command, endpoint) {
+  const local = !/^quorate (?!(dev|serve|recover|secret|cert)\b)/.test(command);
+  if (local || !endpoint || /--endpoint|[;&|#]/.test(command)) return command;
+  return `${command} --endpoint ${/^[\w:/.-]+$/.test(endpoint) ? endpoint : `'${endpoint.replaceAll("'", "%27")}'`}`;
+}
+
+/** formerNames maps the ids of removed nodes to their names, which only the events still have. */
+export const formerNames = events => new Map(events.filter(e => e.kind === 'node-removed').map(e => [e.node, /^node (.+) was removed/.exec(e.detail)?.[1]]));
+
 /** dump writes bytes in hexadecimal, eight a line, with the text that they hold. */
 export const dump = raw => Array.from({ length: Math.ceil(raw.length / 8) }, (_, i) => [...raw.subarray(i * 8, i * 8 + 8)])
   .map(row => row.map(b => b.toString(16).padStart(2, '0')).join(' ').padEnd(25) + row.map(b => b > 31 && b < 127 ? String.fromCharCode(b) : '·').join('')).join('\n');

@@ -1,0 +1,134 @@
+"""Tests of quorate.py against scripted nodes that hang, fail or break off. They need no cluster."""
+
+import contextlib
+import http.server
+import json
+import math
+import os
+import threading
+import unittest
+
+import quorate
+
+
+class Node(http.server.BaseHTTPRequestHandler):
+    def serve(self):
+        self.rfile.read(int(self.headers["Content-Length"] or 0))
+        if self.path == "/livez":  # the client measures distances
+            self.server.probes.append(self)
+            with contextlib.suppress(OSError):
+                self.server.probe(self)
+            return
+        self.server.requests.append(self)
+        with contextlib.suppress(OSError):  # the client has given up
+            self.server.script(self)
+
+    do_GET = do_PUT = do_POST = do_DELETE = serve
+
+    def answer(self, *lines, status=200, cluster="c1"):
+        self.send_response(status)
+        self.send_header("Quorate-Version", "7")
+        self.send_header("Quorate-Cluster", cluster)
+        self.end_headers()
+        self.wfile.write("".join(json.dumps(line) + "\n" for line in lines).encode())
+
+    def refuse(self, status, code):
+        self.answer({"code": code, "status": status, "retryable": status >= 500}, status=status)
+
+    def hang(self):
+        self.rfile.read(1)  # until the client closes the connection
+
+    def log_message(self, *args):
+        pass
+
+
+def put(key):
+    return {"type": "put", "key": key, "value": "v", "version": "3"}
+
+
+class Test(unittest.TestCase):
+    def node(self, *steps):
+        """Starts a node that answers with one step after the other, and then repeats the last."""
+        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Node)
+        server.requests, server.url = [], f"127.0.0.1:{server.server_port}"
+        server.probes, server.probe = [], Node.answer
+        server.script = lambda request: steps[min(len(server.requests), len(steps)) - 1](request)
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+        return server
+
+    def test_failed_node_is_avoided(self):
+        for failure in Node.hang, lambda request: request.refuse(503, "unavailable"):
+            bad, good = self.node(failure), self.node(Node.answer)
+            with quorate.Client([bad.url, good.url], timeout=3) as db:
+                for endpoint in db._endpoints:
+                    endpoint.measured = os.getpid(), math.inf  # both stay equally near
+                while not bad.requests:
+                    db.put("k", "v")
+                for _ in range(30):
+                    db.put("k", "v")
+            self.assertLess(len(bad.requests), 4)  # 15 if it were not avoided
+
+    def test_nearest_nodes_are_used(self):
+        nodes = [self.node(Node.answer) for _ in range(3)]
+        with quorate.Client([node.url for node in nodes]) as db:
+            for endpoint, distance in zip(db._endpoints, (0.001, 0.004, 0.1)):
+                endpoint.distance, endpoint.measured = distance, (os.getpid(), math.inf)
+            for _ in range(60):
+                db.put("k", "v")
+            self.assertEqual([bool(node.requests) for node in nodes], [True, True, False])
+            for node in nodes[:2]:
+                node.script = lambda request: request.refuse(503, "unavailable")
+            db.put("k", "v")
+            self.assertEqual(len(nodes[2].requests), 1)
+
+    def test_distance_is_measured_without_the_token(self):
+        nodes = [self.node(Node.answer) for _ in range(2)]
+        nodes[1].probe = lambda request: (threading.Event().wait(0.05), request.answer())
+        with quorate.Client([node.url for node in nodes], token="secret") as db:
+            while not all(0 < endpoint.distance < quorate._FAR for endpoint in db._endpoints):
+                db.put("k", "v")
+            self.assertGreater(db._endpoints[1].distance, 0.04)
+        self.assertEqual({probe.headers["Authorization"] for node in nodes for probe in node.probes}, {None})
+
+    def test_renewal_is_repeated_within_the_ttl(self):
+        renewed = threading.Event()
+        node = self.node(Node.answer, Node.hang, lambda request: (request.answer(), renewed.set()))
+        with quorate.Client(node.url, timeout=60) as db, db.lock("k", ttl=4.5) as lock:
+            self.assertTrue(renewed.wait(60))
+            self.assertTrue(lock.held)
+        self.assertLess(int(node.requests[1].headers["Quorate-Timeout"][:-2]), 1500)
+
+    def test_lock_is_lost_without_renewals(self):
+        node = self.node(Node.answer, Node.hang)
+        with quorate.Client(node.url) as db, self.assertRaises(quorate.FenceLost), db.lock("k", ttl=3) as lock:
+            self.assertTrue(lock.lost.wait(60))
+            self.assertFalse(lock.held)
+
+    def test_query_is_a_read(self):
+        node = self.node(lambda request: None)  # closes the connection
+        with quorate.Client(node.url, timeout=1, fence='k="1"') as db:
+            self.assertRaises(quorate.Unavailable, db.query, ["k"])
+        self.assertFalse({"Idempotency-Key", "Quorate-Fence"} & set(node.requests[0].headers))
+
+    def test_initial_keeps_a_copy_right(self):
+        begin, synced = {"type": "snapshot"}, {"type": "synced", "version": "5"}
+        node = self.node(
+            lambda request: request.answer(begin, put("broken off")),
+            lambda request: request.answer(begin, put("a"), put("b"), synced),
+            lambda request: request.answer({"events": [put("c")], "version": "6"}),
+            lambda request: request.refuse(410, "cursor_expired"),
+            lambda request: request.answer(begin, put("b"), put("d"), synced, cluster="c2"))
+        with quorate.Client(node.url) as db:
+            watch = db.watch(initial=True)
+            answers = [[f"{c['type']} {c['key'].decode()}" for c in next(watch)[0]] for _ in range(3)]
+        self.assertEqual(answers, [["put a", "put b"], ["put c"], ["delete a", "delete c", "put b", "put d"]])
+        self.assertEqual([r.headers["Quorate-Cluster"] for r in node.requests], [None, None, "c1", "c1", None])
+        self.assertEqual(db.cluster, "c2")
+
+    def test_watch_without_initial_reports_a_gap(self):
+        node = self.node(lambda request: request.refuse(410, "cursor_expired"))
+        with quorate.Client(node.url) as db, self.assertRaisesRegex(quorate.Error, "cursor_expired"):
+            next(db.watch(5, cluster="old"))
+        self.assertEqual(node.requests[0].headers["Quorate-Cluster"], "old")

@@ -1,0 +1,201 @@
+package gateway
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// reserveLife is how long a reserved connection keeps its place when another one needs it.
+// The requests that it is for take milliseconds.
+const reserveLife = 2 * time.Second
+
+// admission limits the connections of clients, for each address and in all.
+//
+// Invariants:
+//
+//  1. Every connection in places counts at its client and, unless it is reserved, in
+//     inside; the code that closes a connection removes it.
+//  2. The reserve is for the control plane and for probes: a flood of connections may
+//     not lock the operator out. Its connections serve one request, never one for keys,
+//     and a new one replaces the oldest.
+type admission struct {
+	limits *Limits
+
+	mu      sync.Mutex
+	places  map[net.Conn]*Place
+	clients map[netip.Prefix]*client
+	inside  int
+	reserve []*Place // the oldest first
+
+	refused  atomic.Int64
+	activity activity
+}
+
+// client holds the connections of one address (of one /64 in IPv6) and its share of the node's
+// limits.
+type client struct {
+	network          netip.Prefix
+	inside, reserved int // guarded by admission.mu
+
+	data             budget
+	streams, watches budget
+	bodies, answers  byteBudget
+	pace             pace
+	sawAt            atomic.Int64 // in Unix milliseconds, when activity noted it
+}
+
+// Place is the place of one connection among those of its node and its client.
+type Place struct {
+	client   *client
+	conn     net.Conn
+	reserved bool
+	since    time.Time
+}
+
+// networkOf returns the network whose addresses count as one client.
+func networkOf(addr net.Addr) netip.Prefix {
+	tcp, ok := addr.(*net.TCPAddr)
+	if !ok {
+		return netip.Prefix{} // they count as one client
+	}
+	ip := tcp.AddrPort().Addr().Unmap().WithZone("")
+	bits := ip.BitLen()
+	if ip.Is6() {
+		bits = 64 // a host has all addresses of its /64
+	}
+	network, err := ip.Prefix(bits)
+	if err != nil {
+		return netip.Prefix{}
+	}
+	return network
+}
+
+// admit reserves a place for a connection; false if there is none.
+func (a *admission) admit(conn net.Conn) bool {
+	network := networkOf(conn.RemoteAddr())
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	c := a.clients[network]
+	if c == nil {
+		c = &client{
+			network: network,
+			data:    budget{max: int64(a.limits.DataPerClient)}, streams: budget{max: int64(a.limits.StreamsPerClient)},
+			watches: budget{max: int64(a.limits.WatchesPerClient)},
+			bodies:  byteBudget{max: a.limits.BodyBytesPerClient}, answers: byteBudget{max: a.limits.AnswerBytesPerClient},
+			pace: newPace(a.limits.LargeBytesPerClient),
+		}
+	}
+	p := &Place{client: c, conn: conn, since: time.Now()}
+	if a.inside >= a.limits.Connections || c.inside >= a.limits.ConnectionsPerClient {
+		p.reserved = true
+		if !a.makeRoomLocked(p) {
+			a.refused.Add(1)
+			return false
+		}
+		c.reserved++
+		a.reserve = append(a.reserve, p)
+	} else {
+		c.inside++
+		a.inside++
+	}
+	if a.places == nil {
+		a.places, a.clients = map[net.Conn]*Place{}, map[netip.Prefix]*client{}
+	}
+	a.places[conn], a.clients[network] = p, c
+	return true
+}
+
+// makeRoomLocked finds a place in the reserve: a free one, or that of the oldest connection. A
+// client may use a quarter of the reserve, and replaces only its own connections.
+func (a *admission) makeRoomLocked(p *Place) bool {
+	share := max(1, a.limits.ConnectionsReserve/4)
+	if p.client.reserved < share && len(a.reserve) < a.limits.ConnectionsReserve {
+		return true
+	}
+	for _, old := range a.reserve {
+		if p.client.reserved >= share && old.client != p.client {
+			continue
+		}
+		if p.since.Sub(old.since) < reserveLife {
+			return false // and all after it are younger
+		}
+		_ = old.conn.Close()
+		a.removeLocked(old)
+		return true
+	}
+	return false
+}
+
+// leave removes a connection. It does nothing if the connection has no place.
+func (a *admission) leave(conn net.Conn) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if p := a.places[socketOf(conn)]; p != nil {
+		a.removeLocked(p)
+	}
+}
+
+func (a *admission) removeLocked(p *Place) {
+	delete(a.places, p.conn)
+	if p.reserved {
+		p.client.reserved--
+		a.reserve = slices.DeleteFunc(a.reserve, func(other *Place) bool { return other == p })
+	} else {
+		p.client.inside--
+		a.inside--
+	}
+	if p.client.inside+p.client.reserved == 0 {
+		a.forgetLocked(p.client)
+	}
+}
+
+// forgetLocked forgets a client without connections once its pace allows: otherwise it
+// would reset its limit with a new connection.
+func (a *admission) forgetLocked(c *client) {
+	owes := time.Duration(0)
+	if c.pace.rate > 0 {
+		owes = c.pace.owes(time.Now())
+	}
+	if owes == 0 {
+		delete(a.clients, c.network)
+		return
+	}
+	time.AfterFunc(owes, func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if c.inside+c.reserved == 0 && a.clients[c.network] == c {
+			a.forgetLocked(c)
+		}
+	})
+}
+
+// Admit finds a place for a connection, and reports whether there is one. If so, the edge must call
+// Leave. The gateway may close a connection of the reserve to make room for another one.
+func (g *Gateway) Admit(conn net.Conn) bool { return g.admission.admit(conn) }
+
+// Leave frees the place of a connection, if it has one.
+func (g *Gateway) Leave(conn net.Conn) { g.admission.leave(conn) }
+
+// PlaceOf returns the place of a connection, nil if it has none. Like Leave, it sees through wrappers
+// with a method NetConn, such as that of TLS.
+func (g *Gateway) PlaceOf(conn net.Conn) *Place {
+	a := &g.admission
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.places[socketOf(conn)]
+}
+
+// socketOf returns the accepted connection inside of its wrappers.
+func socketOf(conn net.Conn) net.Conn {
+	for {
+		outer, ok := conn.(interface{ NetConn() net.Conn })
+		if !ok {
+			return conn
+		}
+		conn = outer.NetConn()
+	}
+}

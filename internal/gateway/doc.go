@@ -1,0 +1,39 @@
+// Package gateway decides about the requests of clients, whatever their protocol: who may do what,
+// how much a node takes on, and how long a request waits. An edge, such as package httpd, parses a
+// request, calls the gateway, and writes the response. The gateway never calls an edge.
+//
+// A node has one Gateway for all of its ports, so a client has one share of its limits.
+//
+// # The way of a request
+//
+//	Gateway.Admit, Leave   once for each connection
+//	Gateway.Begin          the edge knows what kind of request it is
+//	Request.Admit          a place among the requests in flight; the token and its rate
+//	Request.Start          the deadline
+//	Request.HoldBody       before each part of the body is read
+//	Request.Read, Txn, …   the data plane
+//	Request.End            after the response: releases all that the request holds, and counts it
+//
+// # Invariants
+//
+//  1. Every request has a deadline and a place in the budget of its class. A flood of one class does
+//     not lock the others out, and one client address has only a share of each budget.
+//  2. Keys are reached through the methods of Request alone. Each asks the policy about the very
+//     arguments that it hands on, so no edge can forget to ask. What is denied was not begun, and the
+//     refusal says nothing of what is stored or where. The exceptions have Unchecked in their names.
+//  3. A request that does not say what it needs is denied.
+//  4. Errors are *kv.Error, or wrap one.
+//
+// # Files
+//
+//	gateway.go, limits.go     the Gateway, its options and figures
+//	request.go, deadline.go   the life of a request
+//	access.go                 tokens and permissions
+//	read.go, scan.go          reads of keys and of ranges
+//	watch.go                  changes, and reads that wait for one
+//	write.go, fence.go        writes, request ids, writes under a lock
+//	admission.go              connections and client addresses
+//	slots.go                  requests in flight
+//	hold.go, bytebudget.go    bytes of bodies and responses in memory
+//	pace.go, large.go         bytes per second of a client; activity.go says when they are limited
+package gateway

@@ -1,0 +1,110 @@
+package gateway
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/quorate-db/quorate/kv"
+)
+
+// Options configures a Gateway.
+type Options struct {
+	Data   Data
+	Access Access // nil: requests need no token, and may do everything
+	Limits Limits
+	// Now is the clock that dates request ids and expires tokens; nil: time.Now.
+	Now func() time.Time
+	// Count, if not nil, is called when an operation on keys has ended. It must not block.
+	Count func(Operation)
+}
+
+// Operation describes an operation on keys that has ended.
+type Operation struct {
+	Op       kv.ClientOp
+	Code     kv.Code    // of the error, "" for a success
+	Outcome  kv.Outcome // of the error
+	Duration time.Duration
+	Waited   bool // for a key to change, as its client had asked
+}
+
+// Gateway holds what the requests of one node share. It is safe for concurrent use.
+type Gateway struct {
+	opts      Options
+	admission admission
+	large     largeKeys
+
+	data, control, streams, watches, probes budget
+	bodies, answers, ranges                 byteBudget
+	waitingWrites, queued                   atomic.Int64
+
+	draining atomic.Bool
+	drain    chan struct{} // closed when draining begins
+}
+
+// New returns a Gateway.
+func New(opts Options) *Gateway {
+	if opts.Now == nil {
+		opts.Now = time.Now
+	}
+	l := &opts.Limits
+	l.setDefaults()
+	return &Gateway{
+		opts:      opts,
+		admission: admission{limits: l},
+		data:      budget{max: int64(l.DataInFlight)},
+		control:   budget{max: int64(l.ControlInFlight)},
+		streams:   budget{max: int64(l.StreamsInFlight)},
+		watches:   budget{max: int64(l.WatchesInFlight)},
+		probes:    budget{max: int64(l.ProbesInFlight)},
+		bodies:    byteBudget{max: l.BodyBytesInFlight},
+		answers:   byteBudget{max: l.AnswerBytesInFlight},
+		ranges:    byteBudget{max: RangeBytesMax},
+		drain:     make(chan struct{}),
+	}
+}
+
+// Limits returns the limits in force, with their defaults.
+func (g *Gateway) Limits() Limits { return g.opts.Limits }
+
+// Open reports whether requests are accepted without a token.
+func (g *Gateway) Open() bool { return g.opts.Access == nil }
+
+// Drain ends streams and waits, because the node is shutting down. Other requests go on.
+func (g *Gateway) Drain() {
+	if !g.draining.Swap(true) {
+		close(g.drain)
+	}
+}
+
+// Draining reports whether Drain was called.
+func (g *Gateway) Draining() bool { return g.draining.Load() }
+
+// Drained returns a channel that Drain closes.
+func (g *Gateway) Drained() <-chan struct{} { return g.drain }
+
+// Figures is the present load of a Gateway.
+type Figures struct {
+	Data, Control, Streams, Watches, Probes int // requests in flight
+
+	WaitingWrites          int   // among the watches: writes that wait for their key to be removed
+	Queued                 int   // requests that wait for room for a body or a response
+	BodyBytes, AnswerBytes int64 // held in memory
+
+	Connections, Reserved int   // within the limit, and in the reserve
+	Refused               int64 // connections, since the start
+	Clients               int   // addresses that are remembered
+}
+
+// Figures returns the present load.
+func (g *Gateway) Figures() Figures {
+	f := Figures{
+		Data: g.data.used(), Control: g.control.used(), Streams: g.streams.used(), Watches: g.watches.used(), Probes: g.probes.used(),
+		WaitingWrites: int(g.waitingWrites.Load()), Queued: int(g.queued.Load()),
+		BodyBytes: g.bodies.n.Load(), AnswerBytes: g.answers.n.Load(),
+	}
+	a := &g.admission
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	f.Connections, f.Reserved, f.Refused, f.Clients = a.inside, len(a.reserve), a.refused.Load(), len(a.clients)
+	return f
+}

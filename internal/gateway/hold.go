@@ -1,0 +1,154 @@
+package gateway
+
+import (
+	"time"
+
+	"github.com/quorate-db/quorate/kv"
+)
+
+// held is what a request holds of the byte budgets of its node and its client.
+type held struct {
+	bodies  int64 // bytes of bodies
+	answers int64 // bytes of answers
+	ranges  int64 // see HoldRange
+	paced   bool  // what await let through last was counted
+}
+
+// BodyBytesFirst is the most that an edge allocates for a body before any of it has arrived. It is
+// small, because declaring a length costs the sender nothing.
+const BodyBytesFirst = 64 << 10
+
+// BodyWaitMax bounds how long HoldBody waits for room. Uploads are only as fast as the disks of a
+// majority, so their line can be long.
+const BodyWaitMax = 5 * time.Minute
+
+// answerBytesSmall is the size up to which an answer is not counted.
+const answerBytesSmall = 64 << 10
+
+// Body is the next step in reading a body.
+type Body struct {
+	Have     int64 // the size of its buffer so far
+	Size     int64 // the size of the next buffer
+	Whole    int64 // what it may need in the end
+	Declared bool  // Whole is the length that the client has declared, not a limit
+}
+
+// HoldBody waits until the client may send more of a body and the node has room for it. The room
+// counts until the request ends.
+func (r *Request) HoldBody(b Body) error {
+	if b.Have > 0 {
+		r.Allow(transferTimeout)
+	}
+	if err := r.await(r.ctx, b.Size-max(paceFree, b.Have)); err != nil {
+		return err
+	}
+	if !r.reserveBody(b) {
+		return refuse(kv.CodeOverloaded, "too many bytes of request bodies are held at this node")
+	}
+	return nil
+}
+
+// reserveBody counts a body's next buffer.
+//
+// Bodies grow step by step, so that a client pays with bytes for the room that it holds. If they could
+// fill the budget that way, each would wait for the others. So beyond half of the budget, a body waits
+// for all of its room at once.
+func (r *Request) reserveBody(b Body) bool {
+	size, whole := b.Size, b.Whole
+	budgets, held := r.bodyBudgets(), r.bodies
+	more := size - held
+	if more <= 0 {
+		return true
+	}
+	parts := int64(2)
+	if size == whole {
+		parts = 1
+	}
+	if held > 0 && budgets.queued() || !budgets.take(more, parts) {
+		if !b.Declared { // it probably needs less than the limit, which may exceed a small budget
+			whole = max(size, min(whole, r.g.bodies.max/2, r.g.opts.Limits.BodyBytesPerClient/2))
+		}
+		if more = whole - held; !r.awaitBodyRoom(more, whole > BodyBytesFirst) {
+			return false
+		}
+	}
+	r.bodies += more
+	return true
+}
+
+// awaitBodyRoom waits for room for more bytes of the body. Unless the client has chosen a timeout, the
+// wait of a large body does not count towards it. The line always advances, because the requests that
+// hold the room have deadlines.
+func (r *Request) awaitBodyRoom(more int64, large bool) bool {
+	if large && !r.chosen {
+		r.Allow(transferTimeout)
+		left := time.Until(r.until)
+		r.setDeadline(time.Now().Add(BodyWaitMax))
+		defer func() { r.setDeadline(time.Now().Add(left)) }()
+	}
+	return r.awaitRoom(r.bodyBudgets(), more, r.bodies)
+}
+
+// awaitRoom is bytePair.await within the request's deadline.
+func (r *Request) awaitRoom(budgets bytePair, bytes, held int64) bool {
+	r.g.queued.Add(1)
+	defer r.g.queued.Add(-1)
+	return budgets.await(r.ctx, bytes, held)
+}
+
+// bodyBudgets returns the budgets for the request's body, and answerBudgets those for its answer.
+func (r *Request) bodyBudgets() bytePair {
+	if c := r.client; c != nil {
+		return bytePair{&r.g.bodies, &c.bodies}
+	}
+	return bytePair{node: &r.g.bodies}
+}
+
+func (r *Request) answerBudgets() bytePair {
+	if c := r.client; c != nil {
+		return bytePair{&r.g.answers, &c.answers}
+	}
+	return bytePair{node: &r.g.answers}
+}
+
+// HoldAnswer counts bytes of an answer to a read until the request ends: a slow
+// reader holds them. What was written is never refused for its answer. Read, MultiGet and Scan
+// count what they return; this is for what an edge puts together otherwise.
+func (r *Request) HoldAnswer(n int64) error {
+	if n <= answerBytesSmall {
+		return nil
+	}
+	return r.countAnswer(n)
+}
+
+func (r *Request) countAnswer(n int64) error {
+	if !r.answerBudgets().take(n, 1) {
+		return errAnswersHeld()
+	}
+	r.answers += n
+	return nil
+}
+
+func errAnswersHeld() error {
+	return refuse(kv.CodeOverloaded, "too many bytes of answers are held at this node")
+}
+
+func (r *Request) giveAnswer(n int64) {
+	r.answerBudgets().give(n)
+	r.answers -= n
+}
+
+// DropAnswer releases the answers that the request holds: the edge has sent or discarded them.
+func (r *Request) DropAnswer() {
+	if r.answers > 0 {
+		r.giveAnswer(r.answers)
+	}
+}
+
+func (r *Request) release() {
+	if r.bodies > 0 {
+		r.bodyBudgets().give(r.bodies)
+	}
+	r.DropAnswer()
+	r.DropRange()
+}

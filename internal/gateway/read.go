@@ -1,0 +1,115 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorate-db/quorate/internal/access"
+	"github.com/quorate-db/quorate/kv"
+)
+
+// Get reads one key. The value is not counted among the answers in memory: an edge that sends it on
+// as it is calls Read.
+func (r *Request) Get(key []byte, opts kv.ReadOptions) (kv.Reading, error) {
+	return r.get(r.ctx, key, opts)
+}
+
+func (r *Request) get(ctx context.Context, key []byte, opts kv.ReadOptions) (kv.Reading, error) {
+	if err := r.may(access.Op{Act: access.Read, Key: key}); err != nil {
+		return kv.Reading{}, err
+	}
+	known := r.g.large.size(key) // after the check: the wait would reveal that the key exists
+	if err := r.await(ctx, known-paceFree); err != nil {
+		return kv.Reading{}, err
+	}
+	reading, err := r.g.opts.Data.Get(ctx, key, opts)
+	if err != nil {
+		r.settlePace(known, 0)
+		return reading, err
+	}
+	r.settleValue(key, known, reading.Item)
+	return reading, nil
+}
+
+// Read describes a read of one key.
+type Read struct {
+	Options kv.ReadOptions
+	Wait    time.Duration // until the key differs from Seen; 0 = do not wait
+	Seen    Seen
+	NoValue bool // the edge will not send the value
+}
+
+// Read reads a key, waits for news if the client asks for that, and finds room for the value.
+func (r *Request) Read(key []byte, read Read) (kv.Reading, error) {
+	if r.g.large.size(key) > 0 {
+		r.Allow(transferTimeout)
+	}
+	reading, err := r.Get(key, read.Options)
+	if err == nil && read.Wait > 0 && !read.Seen.news(reading.Item) {
+		began := time.Now()
+		reading, err = r.awaitKey(key, read)
+		r.setDeadline(r.until.Add(time.Since(began)))
+	}
+	if err != nil || read.NoValue {
+		return reading, err
+	}
+	return r.holdValue(key, read.Options, reading)
+}
+
+// holdValue counts the value of a reading among the answers in memory, and returns the reading to
+// answer with. If there is no room, it drops the value, waits for room, and reads the key again. So
+// requests that wait hold no values.
+func (r *Request) holdValue(key []byte, opts kv.ReadOptions, reading kv.Reading) (_ kv.Reading, err error) {
+	for {
+		size := int64(len(reading.Item.GetValue()))
+		if size <= max(answerBytesSmall, r.answers) {
+			return reading, nil
+		}
+		r.DropAnswer() // not 0 if the value has grown during the wait
+		budgets := r.answerBudgets()
+		if !budgets.queued() && r.countAnswer(size) == nil {
+			return reading, nil
+		}
+		r.Allow(transferTimeout)
+		if !r.awaitRoom(budgets, size, 0) {
+			return kv.Reading{}, errAnswersHeld()
+		}
+		r.answers = size
+		if reading, err = r.Get(key, opts); err != nil {
+			return reading, err
+		}
+	}
+}
+
+// MultiGet reads all keys or none, and counts their values among the answers in memory.
+func (r *Request) MultiGet(keys [][]byte, opts kv.ReadOptions) ([]kv.Reading, error) {
+	if !r.g.Open() {
+		ops := r.ops[:0]
+		for _, key := range keys {
+			ops = append(ops, access.Op{Act: access.Read, Key: key})
+		}
+		if err := r.mayAll(ops); err != nil {
+			return nil, err
+		}
+	}
+	readings, err := r.g.opts.Data.MultiGet(r.ctx, keys, opts)
+	if err != nil {
+		return nil, err
+	}
+	if len(readings) != len(keys) {
+		return nil, kv.Errorf(kv.CodeInternal, kv.OutcomeNone, "%d keys were answered with %d readings", len(keys), len(readings))
+	}
+	size := 0
+	for i := range readings {
+		size += len(readings[i].Item.GetValue())
+	}
+	return readings, r.HoldAnswer(int64(size))
+}
+
+// Cut returns a version at which Scan and MultiGet read the ranges as one state.
+func (r *Request) Cut(spans ...kv.Span) (kv.Version, error) {
+	if err := r.mayRead(spans...); err != nil {
+		return 0, err
+	}
+	return r.g.opts.Data.Cut(r.ctx, spans...)
+}

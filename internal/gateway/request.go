@@ -1,0 +1,97 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorate-db/quorate/internal/access"
+	"github.com/quorate-db/quorate/kv"
+)
+
+// Info is what an edge knows of a request before it has read the body.
+type Info struct {
+	Class   Class
+	Need    Need
+	Op      kv.ClientOp // "" = the request is not counted as an operation on keys
+	Changes bool        // it does not only read; with NeedAdmin, it is audited
+	Place   *Place      // of its connection; nil = it has none, and only the node's limits apply
+	Started time.Time   // when it arrived
+}
+
+// Request is one request from Begin to End. One goroutine uses it. The edge owns its memory and may
+// use that again after End, so a request costs no allocation.
+type Request struct {
+	g    *Gateway
+	info Info
+	life context.Context // ends when the client has left
+
+	deadline
+	slots
+	held
+	who    *access.Credential // nil: not identified
+	ops    []access.Op        // scratch
+	waited bool               // see Operation
+
+	commonName string // see TokenOfCertificate
+}
+
+// Begin makes r a new request. ctx ends when the client has left. The edge must call End.
+func (g *Gateway) Begin(ctx context.Context, r *Request, info Info) {
+	r.g, r.info, r.life = g, info, ctx
+}
+
+// Admit finds a place for the request, and decides by its token whether it may go on. The methods
+// that reach keys decide about those. If the edge has found no token, noToken is the error for the
+// client, should it need one.
+func (r *Request) Admit(token string, noToken error) error {
+	if err := r.enter(); err != nil {
+		return err
+	}
+	return r.authorize(token, noToken)
+}
+
+// Summary is what an edge learns of a request that has ended.
+type Summary struct {
+	Audit  bool      // it belongs in the audit log: it was denied, or it administers
+	Token  *kv.Token // of the caller, nil if there is none
+	Waited bool      // see Operation
+}
+
+// End releases all that the request holds, and counts it. code and outcome are those of the error
+// that the client was sent, "" after a success. Without Begin, End does nothing.
+func (r *Request) End(code kv.Code, outcome kv.Outcome) Summary {
+	if r.g == nil {
+		return Summary{}
+	}
+	if r.cancel != nil {
+		r.cancel()
+	}
+	r.leave()
+	r.release()
+	if count := r.g.opts.Count; count != nil && r.info.Op != "" {
+		count(Operation{Op: r.info.Op, Code: code, Outcome: outcome, Duration: time.Since(r.info.Started), Waited: r.waited})
+	}
+	denied := code == kv.CodeUnauthenticated || code == kv.CodeForbidden
+	administers := r.entered && r.info.Need == NeedAdmin && r.info.Changes
+	s := Summary{Audit: denied || administers, Token: r.Token(), Waited: r.waited}
+	*r = Request{ops: r.ops}
+	return s
+}
+
+// Refusal is an error with hints that a protocol may pass on to its client.
+type Refusal struct {
+	Err          *kv.Error
+	RetrySeconds int  // how long the client should wait; 0 = not known
+	BadToken     bool // a token was sent, but it is not valid
+}
+
+// Error returns the text of the error within.
+func (e *Refusal) Error() string { return e.Err.Error() }
+
+// Unwrap returns the error within.
+func (e *Refusal) Unwrap() error { return e.Err }
+
+// refuse returns the error of a request of which nothing was applied.
+func refuse(code kv.Code, detail string) *kv.Error {
+	return &kv.Error{Code: code, Outcome: kv.OutcomeNotApplied, Detail: detail}
+}

@@ -1,0 +1,117 @@
+package gateway
+
+import (
+	"bytes"
+
+	"github.com/quorate-db/quorate/kv"
+)
+
+const (
+	// pageBytesLeast is the least that a page of a scan may use. Every request may have it,
+	// because their number is limited.
+	pageBytesLeast = 32 << 10
+	// pageShare is the part of what is free that one page may take: the more scans
+	// run at once, the shorter their pages are.
+	pageShare = 8
+	// streamPageBytes is the size of a page of a stream. It is small: the first item leaves soon, and
+	// little is held.
+	streamPageBytes = 1 << 20
+)
+
+// Scan reads one page of at most limit bytes, in the client's turn. The page is shorter while the node
+// or the client holds many answers. It counts among them until DropAnswer or the end of the request.
+func (r *Request) Scan(req kv.ScanRequest, limit int64) (kv.Page, error) {
+	allowed, err := r.awaitPage(r.ctx, limit)
+	if err != nil {
+		return kv.Page{}, err
+	}
+	held, used := r.answers, int64(0)
+	defer func() { r.settlePace(allowed, used) }()
+	req.LimitBytes = int(r.takePage(allowed))
+	page, err := r.scan(req, false)
+	if err != nil {
+		return page, err
+	}
+	used = bytesOf(&page)
+	return page, r.settlePage(held, used)
+}
+
+// OpenStream has the request count as a stream of pages. For its whole life it holds room for one page,
+// and for the buffer in which the edge encodes it.
+func (r *Request) OpenStream(bufferBytes int64) error {
+	if !r.EnterStream() {
+		return refuse(kv.CodeOverloaded, "too many streams at this node")
+	}
+	return r.countAnswer(streamPageBytes + bufferBytes)
+}
+
+// StreamPage reads a page of a stream or of a watch's initial state. The first one has the request's
+// deadline, and each further one as long again. A token that was revoked ends the stream, as does Drain.
+func (r *Request) StreamPage(req kv.ScanRequest, first bool) (kv.Page, error) {
+	if r.g.Draining() {
+		return kv.Page{}, &kv.Error{Code: kv.CodeDraining, Detail: "the node is going out of service; go on at another"}
+	}
+	if !first {
+		r.Renew()
+	}
+	allowed, err := r.awaitPage(r.ctx, streamPageBytes)
+	if err != nil {
+		return kv.Page{}, err
+	}
+	req.LimitBytes = int(allowed)
+	page, err := r.scan(req, !first)
+	r.settlePace(allowed, bytesOf(&page))
+	return page, err
+}
+
+// scan reads a page if the caller may. late says that the token may have been revoked since Admit.
+func (r *Request) scan(req kv.ScanRequest, late bool) (kv.Page, error) {
+	if err := r.mayRead(kv.Span{Start: req.Start, End: req.End}); err != nil {
+		return kv.Page{}, err
+	}
+	if late {
+		if err := r.StillAllowed(); err != nil {
+			return kv.Page{}, err
+		}
+	}
+	if !r.g.Open() && len(req.End) > 0 && bytes.Compare(req.Start, req.End) >= 0 {
+		return kv.Page{}, nil // allowed, as it has no keys
+	}
+	return r.g.opts.Data.Scan(r.ctx, req)
+}
+
+// takePage returns how many bytes a page may have, at most want, and counts them.
+func (r *Request) takePage(want int64) int64 {
+	free := r.g.answers.free()
+	if c := r.client; c != nil {
+		free = min(free, c.answers.free())
+	}
+	n := min(want, free/pageShare)
+	if n < pageBytesLeast || r.countAnswer(n) != nil {
+		return min(want, pageBytesLeast)
+	}
+	return n
+}
+
+// settlePage counts the real size of a page instead of what takePage counted. It is usually less,
+// or much more if the first item is large. held is what was held before.
+func (r *Request) settlePage(held, used int64) error {
+	if more := held + used - r.answers; more > 0 {
+		return r.HoldAnswer(more)
+	} else if more < 0 {
+		r.giveAnswer(-more)
+	}
+	return nil
+}
+
+// bytesOf returns about how many bytes a page has in a response.
+func bytesOf(p *kv.Page) int64 {
+	n := int64(0)
+	for _, it := range p.Items {
+		n += int64(len(it.Key) + len(it.Value) + 64)
+	}
+	for _, prefix := range p.CommonPrefixes {
+		n += int64(len(prefix) + 64)
+	}
+	return n
+}

@@ -1,0 +1,168 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/raftnode"
+	"github.com/quorate-db/quorate/raftnode/peer"
+	"github.com/quorate-db/quorate/store"
+)
+
+const (
+	// reclaimEvery is how often a node measures its data and frees the space of deleted data.
+	reclaimEvery = 3 * time.Second
+	// A node with a full disk says so to the others every announceEvery. They believe it for
+	// announceValid.
+	announceEvery = 500 * time.Millisecond
+	announceValid = 4 * announceEvery
+)
+
+// diskKeeper frees space, and exchanges with the other nodes whose disk is full.
+type diskKeeper struct {
+	reserve *diskReserve
+	log     *slog.Logger
+
+	data atomic.Pointer[store.Usage] // as last measured
+
+	mu   sync.Mutex
+	full map[kv.NodeID]time.Time // when each node last said that its disk is full
+
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+}
+
+func newDiskKeeper(reserve *diskReserve, log *slog.Logger) *diskKeeper {
+	k := &diskKeeper{reserve: reserve, log: log, full: map[kv.NodeID]time.Time{}, cancel: func() {}}
+	k.data.Store(&store.Usage{})
+	return k
+}
+
+// start must be called before the mesh starts.
+func (k *diskKeeper) start(db *store.DB, host *raftnode.Host, mesh peer.Mesh) {
+	mesh.Handle(peer.MethodDiskFull, func(from kv.NodeID, _ []byte, reply func([]byte, error)) {
+		k.mu.Lock()
+		k.full[from] = time.Now()
+		k.mu.Unlock()
+		reply(nil, nil)
+	})
+	var ctx context.Context
+	ctx, k.cancel = context.WithCancel(context.Background())
+	reclaimer := store.NewReclaimer(db)
+	k.wg.Go(func() { every(ctx, reclaimEvery, func() { k.reclaim(ctx, reclaimer) }) })
+	k.wg.Go(func() { every(ctx, announceEvery, func() { k.announce(host, mesh) }) })
+}
+
+func (k *diskKeeper) close() {
+	k.cancel()
+	k.wg.Wait()
+}
+
+// every calls do at an interval until ctx ends.
+func every(ctx context.Context, interval time.Duration, do func()) {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			do()
+		}
+	}
+}
+
+func (k *diskKeeper) reclaim(ctx context.Context, reclaimer *store.Reclaimer) {
+	usage, err := reclaimer.Measure(ctx)
+	k.data.Store(&usage)
+	if err != nil && ctx.Err() == nil {
+		k.log.Debug("cannot measure all data", "err", err) // the engine logs damage itself
+	}
+	if _, err := reclaimer.Reclaim(ctx, k.reserve.current().level >= levelLow); err != nil && ctx.Err() == nil {
+		k.log.Debug("cannot free all space; trying again", "err", err) // and failed compactions
+	}
+}
+
+// announce tells the nodes that share shards with this one that its disk is full, if it is. A node of
+// an older release answers with an error.
+func (k *diskKeeper) announce(host *raftnode.Host, mesh peer.Mesh) {
+	if k.reserve.forClients() == nil {
+		return
+	}
+	told := map[kv.NodeID]bool{mesh.Self(): true}
+	for _, r := range host.Replicas() {
+		for _, m := range r.Status().Members {
+			if !told[m.ID.Node] {
+				told[m.ID.Node] = true
+				mesh.Send(m.ID.Node, peer.MethodDiskFull, nil, time.Now().Add(announceValid), func([]byte, error) {})
+			}
+		}
+	}
+}
+
+// admit returns an error if a leader must refuse a new request because it adds data, and there is no
+// room for that on this node or on a majority of the shard's voters.
+func (k *diskKeeper) admit(r *raftnode.Replica, command []byte) error {
+	err := k.reserve.forClients()
+	if err == nil && k.anyFull() && k.majorityFull(r.Status().Members) {
+		err = kv.Errorf(kv.CodeStorageFull, kv.OutcomeNotApplied, "most replicas of shard %s are on full disks: %s", r.ID().Shard, fullHelp)
+	}
+	if err == nil {
+		return nil
+	}
+	// Locks do not show what their transaction writes. The router marks those of one that only deletes
+	// as if it had begun already.
+	var c kvpb.Command
+	if proto.Unmarshal(command, &c) != nil || c.Kind == kvpb.CommandKind_COMMAND_LOCK || addsData(&c) {
+		return err
+	}
+	return nil
+}
+
+func (k *diskKeeper) anyFull() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for node, said := range k.full {
+		if time.Since(said) > announceValid {
+			delete(k.full, node)
+		}
+	}
+	return len(k.full) > 0
+}
+
+// majorityFull reports whether the voters with room are no majority.
+func (k *diskKeeper) majorityFull(members []kv.Member) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	voters, room := 0, 0
+	for _, m := range members {
+		if _, full := k.full[m.ID.Node]; m.Voter {
+			if voters++; !full {
+				room++
+			}
+		}
+	}
+	return voters > 0 && room <= voters/2
+}
+
+// addsData reports whether a command may write a value.
+func addsData(c *kvpb.Command) bool {
+	for _, txn := range c.Txns {
+		if kv.AddsData(txn) {
+			return true
+		}
+	}
+	for _, k := range c.Attempt.GetKeys() {
+		if c.Kind == kvpb.CommandKind_COMMAND_UNLOCK && k.Write && k.Item != nil && k.Item.Version == 0 {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,16 @@
+package server
+
+import (
+	"github.com/quorate-db/quorate/internal/gateway"
+	"github.com/quorate-db/quorate/metrics"
+)
+
+// newGateway returns the node's gateway. The servers of all protocols share it, and so its limits.
+func (p *process) newGateway(tokens gateway.Access) *gateway.Gateway {
+	return gateway.New(gateway.Options{
+		Data:   p.node.Router(),
+		Access: tokens,
+		Limits: p.config.Clients.limits(),
+		Count:  func(o gateway.Operation) { p.meter.Operation(metrics.Operation(o)) },
+	})
+}

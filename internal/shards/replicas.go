@@ -1,0 +1,94 @@
+package shards
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/placement"
+	"github.com/quorate-db/quorate/raftnode"
+)
+
+// controlReplicas is this node's replicas as the control plane uses them.
+type controlReplicas struct {
+	host  *raftnode.Host
+	logs  *raftnode.NodeLogs
+	loads *loads
+	shard func(key []byte) (*kvpb.ShardDescriptor, bool) // the one that owns a key
+}
+
+func (c controlReplicas) Known(id kv.ServerID) bool {
+	return c.logs.Hosted(id) && !c.host.Incomplete(id)
+}
+
+func (c controlReplicas) Create(ctx context.Context, spec placement.ReplicaSpec) error {
+	record := raftnode.Record{ID: spec.ID, Kind: raftnode.Durable, Members: spec.Members}
+	if spec.ID.Shard == kv.MetaShard {
+		record.Kind = raftnode.InMemory
+	} else {
+		payload, err := proto.Marshal(spec.Descriptor)
+		if err != nil {
+			return err
+		}
+		record.Payload = payload
+	}
+	return c.host.Create(ctx, record)
+}
+
+func (c controlReplicas) States() []placement.ReplicaState {
+	var out []placement.ReplicaState
+	for _, r := range c.host.Replicas() {
+		s := placement.ReplicaState{Status: r.Status(), AppliedMs: r.Machine().Applied().NowMs}
+		// A newer configuration may not be committed, and be lost.
+		s.Status.Members, s.ConfigIndex, _ = r.AppliedMembers()
+		if m, ok := r.Machine().(Machine); ok {
+			stats := m.Stats()
+			s.Descriptor, s.Bytes, s.Keys = m.Descriptor(), stats.Bytes, stats.Keys
+			s.Reads, s.Writes = c.loads.served(m.Shard())
+			s.FrozenIndex, s.FrozenInto = m.Frozen()
+			if s.Status.Problem == nil {
+				s.Status.Problem = cmp.Or(stuckTransaction(r, m, c.shard), timeAhead(r))
+			}
+			if s.Status.Problem == nil && s.Status.LeaderReady {
+				k, has := m.Keyspace()
+				s.Status.Problem = keyspaceProblem(r.ID(), k, has)
+			}
+		}
+		out = append(out, s)
+	}
+	return out
+}
+
+func (c controlReplicas) Transfer(ctx context.Context, shard kv.ShardID, to kv.NodeID) error {
+	r, ok := c.host.Replica(shard)
+	if !ok {
+		return noReplica(shard)
+	}
+	for _, m := range r.Status().Members {
+		if m.ID.Node == to {
+			return r.Transfer(ctx, m.ID)
+		}
+	}
+	return kv.Errorf(kv.CodeNotFound, kv.OutcomeNotApplied, "shard %s has no replica on node %s", shard, to)
+}
+
+// aheadReported is how far a shard's time may be ahead of the clocks without a report.
+const aheadReported = time.Minute
+
+// timeAhead returns the problem of a shard whose time or versions are ahead of its nodes' clocks,
+// nil if they are not. Only the leader reports it.
+func timeAhead(r *raftnode.Replica) *kv.Problem {
+	ahead := r.Ahead()
+	if ahead < aheadReported || !r.Status().LeaderReady {
+		return nil
+	}
+	return &kv.Problem{Code: "shard-time-ahead", Severity: kv.SeverityWarning, Node: r.ID().Node, Shard: r.ID().Shard,
+		Summary: fmt.Sprintf("the shard's time is %s ahead, because most clocks were once wrong; TTLs still last their duration, "+
+			"but the times of versions and of expiry are off", ahead.Round(time.Second)),
+		Help: "check the clocks, and add that much to times given with --at. The difference shrinks by at least 14 minutes a day"}
+}

@@ -1,0 +1,78 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/quorate-db/quorate/internal/testing/simnet"
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/placement/meta"
+	"github.com/quorate-db/quorate/placement/metapb"
+)
+
+// A node fails at each step of a split and of a merge, in each of its roles. Failover may take no longer
+// than at other times.
+func init() {
+	config := Config{Shards: 2, ChangeEvery: time.Second}
+	merging := func(stage metapb.MergeStage) func(*meta.State) bool {
+		return func(s *meta.State) bool { m := s.Merge(onlyShard); return m != nil && m.Stage >= stage }
+	}
+	merge := func(ctx context.Context, to admin) (kv.Operation, error) { return to.Merge(ctx, onlyShard) }
+	split := func(ctx context.Context, to admin) (kv.Operation, error) { return to.Split(ctx, onlyShard, half) }
+	for _, step := range []reshaping{
+		{"splitting", split, func(s *meta.State) bool { return len(s.Splits()) > 0 }},
+		{"freezing", merge, merging(metapb.MergeStage_MERGE_FREEZING)},
+		{"frozen", merge, merging(metapb.MergeStage_MERGE_FROZEN)},
+	} {
+		for _, leads := range []kv.ShardID{0, kv.MetaShard, onlyShard, onlyShard + 1} {
+			for _, paused := range []bool{false, true} {
+				name := fmt.Sprintf("failover-while-%s-leads=%d-paused=%t", step.name, leads, paused)
+				scenarios = append(scenarios, scenario{name, config, func(s *stage) { failDuring(s, step, leads, paused) }})
+			}
+		}
+	}
+}
+
+// reshaping is a moment in an operation.
+type reshaping struct {
+	name    string
+	begin   func(context.Context, admin) (kv.Operation, error)
+	reached func(*meta.State) bool
+}
+
+// failDuring kills or pauses the node that leads a shard; with 0, one that leads no data shard.
+func failDuring(s *stage, step reshaping, leads kv.ShardID, paused bool) {
+	time.Sleep(6 * time.Second) // the planner balances the leaders
+	left, _, _ := s.roles(onlyShard)
+	right, _, _ := s.roles(onlyShard + 1)
+	victim := s.without(left, right)[0]
+	if leads != 0 {
+		victim, _, _ = s.roles(leads)
+	}
+	t := s.startTraffic(s.without(victim)...)
+	if err := eventually(func(ctx context.Context) error {
+		_, err := step.begin(ctx, left.server().Control())
+		return err
+	}); err != nil {
+		s.watch.violation("begin: %v", err)
+	}
+	if err := s.await(time.Minute, time.Millisecond, func() string {
+		if step.reached(s.state()) {
+			return ""
+		}
+		return "not " + step.name
+	}); err != nil {
+		s.watch.violation("%v", err)
+	}
+	time.Sleep(rand.N(60 * time.Millisecond))
+	began := s.now()
+	if paused {
+		s.net.Pause(victim.ID())
+	} else {
+		victim.Crash(simnet.Killed, 100, nil)
+	}
+	time.Sleep(12 * time.Second)
+	s.endTraffic(t, began)
+}

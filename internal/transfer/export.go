@@ -1,0 +1,111 @@
+package transfer
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/bulk"
+	"github.com/quorate-db/quorate/kv"
+)
+
+// ExportOptions describes what to export, and how.
+type ExportOptions struct {
+	Format      Format
+	Prefix      string
+	StripPrefix bool
+	At          kv.Version // 0 = now
+
+	Delimiter byte // of a table; 0 = that of the format
+	Verbatim  bool // do not protect cells from being read as formulas
+	BOM       bool // begin with a byte-order mark
+}
+
+// Exported describes an export.
+type Exported struct {
+	Keys    int64
+	Bytes   int64      // of keys and values
+	Version kv.Version // of the snapshot
+	// Reduced counts the keys with a content type or an expiry that the format cannot hold.
+	Reduced int64
+}
+
+// Export writes keys as they were at one moment. After an error, w holds only a part.
+func Export(ctx context.Context, c *client.Client, w io.Writer, o ExportOptions, p *bulk.Progress) (Exported, error) {
+	r := client.Range{Prefix: o.Prefix, PageItems: kv.ScanItemsMax, Snapshot: o.At == 0, Read: client.ReadOptions{At: o.At}}
+	page, err := c.Page(ctx, r, "") // not patiently: a wrong address is reported at once
+	if err != nil {
+		return Exported{}, err
+	}
+	if page.Next != "" {
+		p.Total.Store(estimate(ctx, c, o.Prefix))
+	}
+	out := Exported{Version: max(page.At, o.At)}
+	l := layoutOf(&o, out.Version)
+	buffered := bufio.NewWriterSize(w, 64<<10)
+	if o.BOM {
+		l.first = byteOrderMark + l.first
+	}
+	_, _ = buffered.WriteString(l.first) // later writes report the error
+	for {
+		for i := range page.Items {
+			if err := out.add(buffered, &l, &o, &page.Items[i]); err != nil {
+				return out, err
+			}
+		}
+		p.Done.Store(out.Keys)
+		if page.Next == "" {
+			break
+		}
+		if page, err = bulk.Page(ctx, c, r, page.Next); client.CodeOf(err) == kv.CodeVersionTooOld {
+			return out, fmt.Errorf("the export took longer than the cluster keeps old versions: raise that time, as in 'quorate config set history=1h', and start again: %w", err)
+		} else if err != nil {
+			return out, err
+		}
+	}
+	_, _ = buffered.WriteString(l.last(out.Keys))
+	return out, buffered.Flush()
+}
+
+// add writes one key.
+func (e *Exported) add(w *bufio.Writer, l *layout, o *ExportOptions, item *client.Item) error {
+	if o.StripPrefix {
+		if item.Key = strings.TrimPrefix(item.Key, o.Prefix); item.Key == "" {
+			return fmt.Errorf("--strip-prefix would leave nothing of the key %s: use a shorter prefix", quoted(o.Prefix))
+		}
+	}
+	b := w.AvailableBuffer()
+	if e.Keys > 0 {
+		b = append(b, l.between...)
+	}
+	b, err := l.item(b, item)
+	if err != nil {
+		return err
+	}
+	e.Keys++
+	e.Bytes += int64(len(item.Key) + len(item.Value))
+	if o.Format != JSONLines && (item.ContentType != "" || !item.Expires.IsZero()) {
+		e.Reduced++
+	}
+	if len(b) > w.Available() {
+		_ = w.Flush() // so that no write ends inside a character; Write reports the error
+	}
+	_, err = w.Write(b)
+	return err
+}
+
+// estimate returns the number of keys in the shards that have keys with a prefix, 0 if the token
+// does not allow asking.
+func estimate(ctx context.Context, c *client.Client, prefix string) (keys int64) {
+	shards, _ := c.Shards(ctx) // it is only for a progress bar
+	end := string(kv.PrefixEnd([]byte(prefix)))
+	for i := range shards {
+		if s := &shards[i]; (end == "" || s.Start < end) && (s.End == "" || s.End > prefix) {
+			keys += s.Keys
+		}
+	}
+	return keys
+}

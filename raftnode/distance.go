@@ -1,0 +1,80 @@
+package raftnode
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/peer"
+)
+
+// nearby is the round trip below which nodes count as in one room.
+const nearby = 10 * time.Millisecond
+
+// roundTrip returns the measured round trip to a node, 0 if it is not known.
+func roundTrip(mesh peer.Mesh, node kv.NodeID) (d time.Duration) {
+	if relay, ok := mesh.(*peer.Relay); ok {
+		d, _ = relay.RoundTrip(node)
+	}
+	return d
+}
+
+// allowance returns what a timeout adds for one round trip to a node. Until the distance is measured,
+// as while a cluster is founded, the node may be anywhere.
+func allowance(mesh peer.Mesh, node kv.NodeID) time.Duration {
+	d := roundTrip(mesh, node)
+	if _, measures := mesh.(*peer.Relay); measures && d == 0 {
+		return peer.RoundTripMax
+	}
+	return 2 * d
+}
+
+// farthestVoter returns the longest measured round trip to a voter, apart from one on the given node.
+func (r *Replica) farthestVoter(except kv.NodeID) (d time.Duration) {
+	for _, m := range r.members() {
+		if m.Voter && m.ID.Node != except {
+			d = max(d, roundTrip(r.host.opts.Mesh, m.ID.Node))
+		}
+	}
+	return d
+}
+
+// majorityTrip returns the measured round trip within which a majority of the voters answers.
+func (r *Replica) majorityTrip() time.Duration {
+	trips := make([]time.Duration, 0, 8)
+	for _, m := range r.members() {
+		if m.Voter {
+			trips = append(trips, roundTrip(r.host.opts.Mesh, m.ID.Node))
+		}
+	}
+	if len(trips) == 0 {
+		return 0
+	}
+	slices.Sort(trips)
+	return trips[len(trips)/2]
+}
+
+// If the majority is far away, a write that waits for the entry in flight loses up to a round trip.
+// The leader then sends up to entriesPerTrip entries in a round trip. It needs a few more lanes,
+// because an entry also waits for disks. A lane that finds Raft's queue full waits there.
+const (
+	entriesPerTrip = 10
+	distantLanes   = entriesPerTrip + 2
+)
+
+// followDistance adapts the proposer to the distance of the majority. The caller is a lane that
+// holds the turn.
+func (r *Replica) followDistance() {
+	trip := r.majorityTrip()
+	if trip < nearby {
+		trip = 0
+	}
+	r.proposer.queue.space(trip / entriesPerTrip)
+	if trip > 0 && !r.proposer.widened {
+		r.proposer.widened = true
+		for range distantLanes - entriesInFlight {
+			r.wg.Add(1)
+			go r.lane()
+		}
+	}
+}

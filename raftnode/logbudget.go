@@ -1,0 +1,230 @@
+package raftnode
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quorate-db/quorate/kv"
+)
+
+// LogBudget bounds the logs of all data replicas of a node together, in bytes.
+type LogBudget struct {
+	// Usual is the size at which the logs are truncated.
+	Usual int64
+	// Most is the size up to which leaders keep entries for followers that are catching up.
+	// Beyond it, those followers need a snapshot.
+	Most int64
+}
+
+// DefaultLogBudget is for disks with plenty of room.
+var DefaultLogBudget = LogBudget{Usual: 64 << 20, Most: 1 << 30}
+
+const (
+	// A truncation leaves 1/keptShare of the usual budget, for followers that a new leader finds a
+	// little behind.
+	keptShare = 8
+	// Every trimEvery, logs that have more than 1/trimShare of the usual budget are truncated
+	// too, so that a node without writes returns the space.
+	trimEvery = 30 * time.Second
+	trimShare = 4
+	// followerWait is how long a leader keeps entries for a follower that makes no progress. It
+	// covers the restart of a node.
+	followerWait = time.Minute
+	// snapshotsAtOnce bounds the replicas that take a snapshot together. They share a flush of the
+	// database and a sync of the log.
+	snapshotsAtOnce = 64
+	// reclaimTimeout ends the wait for a disk that is too full to rewrite the logs.
+	reclaimTimeout = 30 * time.Second
+)
+
+// logBudget tracks the size of a node's logs.
+type logBudget struct {
+	limits func() LogBudget
+	bytes  atomic.Int64  // of all logs
+	next   atomic.Int64  // the size at which they are truncated next
+	passed chan struct{} // holds a value when bytes has passed next
+}
+
+func newLogBudget(limits func() LogBudget) *logBudget {
+	b := &logBudget{limits: limits, passed: make(chan struct{}, 1)}
+	b.next.Store(limits().Usual)
+	return b
+}
+
+func (b *logBudget) add(bytes int64) {
+	if now, next := b.bytes.Add(bytes), b.next.Load(); now >= next && now-bytes < next {
+		select {
+		case b.passed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// exhausted reports whether the logs are too large to keep entries for followers.
+func (b *logBudget) exhausted() bool { return b.bytes.Load() > b.limits().Most }
+
+// LogBytes returns the size of the entries in the logs of all data replicas.
+func (h *Host) LogBytes() int64 { return h.logs.bytes.Load() }
+
+// keepLogs truncates the logs until the host closes.
+func (h *Host) keepLogs() {
+	tick := time.NewTicker(tickInterval)
+	defer tick.Stop()
+	trimmed := time.Now()
+	for {
+		select {
+		case <-tick.C:
+		case <-h.logs.passed:
+		case <-h.ctx.Done():
+			return
+		}
+		limits, size := h.logs.limits(), h.LogBytes()
+		trim := time.Since(trimmed) >= trimEvery
+		if trim {
+			trimmed = time.Now()
+		}
+		over := size >= min(h.logs.next.Load(), max(limits.Most, limits.Usual)) || trim && size > limits.Usual/trimShare
+		took := h.takeSnapshots(limits, over)
+		if logs, ok := h.opts.Logs.(reclaimer); ok && (took || trim) {
+			ctx, cancel := context.WithTimeout(h.ctx, reclaimTimeout)
+			if err := logs.Reclaim(ctx, h.LogBytes()); err != nil && h.ctx.Err() == nil {
+				h.log.Warn("could not free the space of truncated Raft logs; trying again later", "err", err)
+			}
+			cancel()
+		}
+	}
+}
+
+// reclaimer is a Logs whose deleted entries take space until it is asked to free it.
+type reclaimer interface {
+	Reclaim(ctx context.Context, liveBytes int64) error
+}
+
+// takeSnapshots takes a snapshot of the replicas that have applied many entries, and if the logs are
+// over their budget, of those that have more than their share. It reports whether there were any.
+func (h *Host) takeSnapshots(limits LogBudget, over bool) (took bool) {
+	replicas := h.Replicas()
+	sizes := make([]int64, len(replicas))
+	for i, r := range replicas {
+		sizes[i] = r.store.size.total()
+	}
+	share := fairShare(sizes, limits.Usual/keptShare)
+	var group errgroup.Group
+	group.SetLimit(snapshotsAtOnce)
+	var left atomic.Int64 // of the entries that were there at the start
+	left.Store(h.LogBytes())
+	for i, r := range replicas {
+		due := r.sinceSnapshot.Load() >= h.opts.Timing.SnapshotEntries || over && r.record.Kind == Durable && sizes[i] > share ||
+			r.saves.abandoned(time.Now())
+		if now := time.Now(); !due || r.failure.Load() != nil || r.snaps.protected(now) || !r.saves.due(now) {
+			continue
+		}
+		took = true
+		group.Go(func() error {
+			freed, err := r.snapshot(h.ctx, share)
+			if r.record.Kind == Durable {
+				left.Add(-freed)
+			}
+			if err != nil && h.ctx.Err() == nil && r.saves.problem() == nil {
+				r.log.Warn("could not take a snapshot", "err", err)
+			}
+			return nil
+		})
+	}
+	_ = group.Wait() // no errors
+	// What could not be removed now does not cause the next truncation.
+	if next := max(limits.Usual, left.Load()+limits.Usual/2); over || next < h.logs.next.Load() {
+		h.logs.next.Store(next)
+	}
+	return took
+}
+
+// fairShare returns the largest size to which all of sizes can be capped so that their sum is at
+// most total.
+func fairShare(sizes []int64, total int64) int64 {
+	share := total
+	for i, size := range slices.Sorted(slices.Values(sizes)) {
+		if share = total / int64(len(sizes)-i); size > share {
+			return share
+		}
+		total -= size
+	}
+	return share
+}
+
+// truncate removes the start of the log, as far as the state is on disk (R10), and returns its
+// size. It leaves at most Timing.TrailingEntries entries, and of those it leaves keep bytes and what
+// followers still need. The entry of the flushed state always stays (hashicorp/raft #86).
+func (r *Replica) truncate(keep int64) (int64, error) {
+	first, err := r.store.FirstIndex()
+	if err != nil {
+		return 0, err
+	}
+	last, err := r.store.LastIndex()
+	if err != nil {
+		return 0, err
+	}
+	var from uint64 // the first entry that stays
+	if r.record.Kind == Durable {
+		from = r.store.size.within(keep)
+	}
+	if !r.host.logs.exhausted() {
+		from = min(from, r.followers.needed(first, time.Now()))
+	}
+	from = max(from, last+1-min(last, uint64(r.host.opts.Timing.TrailingEntries)))
+	if from = min(from, last, r.snaps.flushedIndex()); from <= first {
+		return 0, nil
+	}
+	freed := r.store.size.through(from - 1)
+	return freed, r.store.DeleteRange(first, from-1)
+}
+
+// followers records where in its log a leader's followers are.
+type followers struct {
+	mu sync.Mutex
+	at map[kv.ServerID]followerAt
+}
+
+type followerAt struct {
+	index uint64    // the entry that the next append follows
+	moved time.Time // when it last made progress, or had everything
+}
+
+// note records that a follower is sent what follows an entry. current reports that nothing does.
+func (f *followers) note(id kv.ServerID, index uint64, current bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if old, known := f.at[id]; known && old.index == index && !current {
+		return
+	}
+	if f.at == nil {
+		f.at = map[kv.ServerID]followerAt{}
+	}
+	f.at[id] = followerAt{index, time.Now()}
+}
+
+// needed returns the oldest entry that a follower needs, among those from first on. Followers that
+// have made no progress for followerWait do not count.
+func (f *followers) needed(first uint64, now time.Time) uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	oldest := ^uint64(0)
+	for _, at := range f.at {
+		if at.index >= first && now.Sub(at.moved) < followerWait {
+			oldest = min(oldest, at.index)
+		}
+	}
+	return oldest
+}
+
+// forget is called when the replica does not lead.
+func (f *followers) forget() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	clear(f.at)
+}

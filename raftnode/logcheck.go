@@ -1,0 +1,112 @@
+package raftnode
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate-db/quorate/kv"
+)
+
+// CheckLog reads the replica's log. It calls pace with the size of each entry, and stops at its first
+// error. Damage is returned as kv.CodeCorrupt; damaged entries that the state contains are removed.
+func (r *Replica) CheckLog(pace func(bytes int) error) error {
+	r.mu.Lock()
+	if r.closing {
+		r.mu.Unlock()
+		return nil
+	}
+	r.wg.Add(1) // keeps the log open
+	r.mu.Unlock()
+	defer r.wg.Done()
+	damaged, damage := readLog(r.store.inner, func(bytes int) error { return cmp.Or(r.ctx.Err(), pace(bytes)) })
+	if damaged == 0 || r.Snapshot(r.ctx) != nil {
+		return damage
+	}
+	first, err := r.store.FirstIndex()
+	last, lastErr := r.store.LastIndex()
+	// An entry of the state stays, as an anchor.
+	if from := min(damaged+1, last, r.snaps.flushedIndex()); err == nil && lastErr == nil && from > first {
+		r.log.Error("removing damaged entries of the Raft log that are no longer needed", "through", from-1, "err", damage)
+		err = r.store.DeleteRange(first, from-1)
+	}
+	return errors.Join(damage, err, lastErr)
+}
+
+// readLog reads all entries, and returns the last damaged one with its error; zero if there is none.
+func readLog(store LogStore, pace func(bytes int) error) (damaged uint64, damage error) {
+	first, err := store.FirstIndex()
+	last, lastErr := store.LastIndex()
+	if err := errors.Join(err, lastErr); err != nil {
+		return 0, err
+	}
+	for index := max(first, 1); index <= last; index++ {
+		var l raft.Log
+		switch err := store.GetLog(index, &l); {
+		case kv.CodeOf(err) == kv.CodeCorrupt:
+			damaged, damage = index, err
+		case err != nil && !errors.Is(err, raft.ErrLogNotFound): // else it was truncated meanwhile
+			return 0, err
+		}
+		if err := pace(len(l.Data)); err != nil {
+			return 0, err
+		}
+	}
+	return damaged, damage
+}
+
+// replaceableLogs are Logs in which the log of a machine in memory is a file of its own.
+type replaceableLogs interface {
+	// setAside makes the next Open of a closed log create an empty one.
+	setAside(kv.ServerID) error
+}
+
+// openLog opens a replica's log. A damaged one that has a file of its own is replaced by an empty
+// one, if a mark says what it held: then it is a log that was cut short (R16).
+func (h *Host) openLog(record Record) (LogStore, error) {
+	store, err := h.opts.Logs.Open(record.ID, record.logKind())
+	logs, ok := h.opts.Logs.(replaceableLogs)
+	if !ok || record.logKind() != InMemory || h.marks.get(record.ID).end == (position{}) || h.opts.Peers == nil || len(h.opts.Peers()) == 0 {
+		return store, err
+	}
+	if err == nil {
+		if err = checkOwnLog(store); err != nil {
+			err = errors.Join(err, store.Close())
+		}
+	}
+	if kv.CodeOf(err) != kv.CodeCorrupt {
+		return store, err
+	}
+	if asideErr := logs.setAside(record.ID); asideErr != nil {
+		return nil, errors.Join(err, asideErr)
+	}
+	h.log.Error("a Raft log is damaged; it was put aside, and is fetched from the other nodes", "shard", record.ID.Shard.String(), "err", err)
+	return h.opts.Logs.Open(record.ID, record.logKind())
+}
+
+// checkOwnLog reads the entries, the term and the vote of a log that nothing uses yet.
+func checkOwnLog(store LogStore) error {
+	for _, key := range [][]byte{keyCurrentTerm, keyLastVoteTerm, keyLastVoteCand} {
+		if _, err := store.Get(key); kv.CodeOf(err) == kv.CodeCorrupt {
+			return err
+		}
+	}
+	_, err := readLog(store, func(int) error { return nil })
+	return err
+}
+
+// refuseLostLog returns errStateMissing for a replica that has lost its whole log, and would begin
+// with an old configuration. If that has no other voter, it would elect itself.
+func (r *Replica) refuseLostLog() error {
+	last, err := r.store.LastIndex()
+	c := r.cut.Load()
+	if err != nil || last > 0 || c == nil || r.record.Kind != InMemory || r.host.opts.Peers == nil {
+		return err
+	}
+	if len(r.record.Members) == 0 && c.end.index == 0 || r.repair.fetched {
+		return nil // it has no configuration, or that of its leader
+	}
+	return fmt.Errorf("%w: replica %s has lost its Raft log", errStateMissing, r.id)
+}

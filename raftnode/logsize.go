@@ -1,0 +1,126 @@
+package raftnode
+
+import (
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// entryOverheadBytes is about what an entry takes on disk in addition to its data.
+	entryOverheadBytes = 64
+	// stretchBytes is the precision of a logSize.
+	stretchBytes = 32 << 10
+)
+
+// logSize tracks how the bytes of a replica's log are spread over its indexes. A nil budget means
+// that the log does not count towards one.
+type logSize struct {
+	budget *logBudget
+
+	mu        sync.Mutex
+	stretches []stretch // ascending
+	bytes     int64
+}
+
+// stretch is a run of entries, both ends included.
+type stretch struct {
+	first, last uint64
+	bytes       int64
+}
+
+// sizedLog is a LogStore that can estimate the size of the entries that it was opened with.
+type sizedLog interface{ Bytes() int64 }
+
+// open counts the entries that an earlier process has left.
+func (s *logSize) open(log LogStore) {
+	sized, ok := log.(sizedLog)
+	first, err1 := log.FirstIndex()
+	last, err2 := log.LastIndex()
+	if ok && err1 == nil && err2 == nil && last > 0 { // starting the replica reports the errors
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.stretches = []stretch{{first, last, sized.Bytes()}}
+		s.changeLocked(s.stretches[0].bytes)
+	}
+}
+
+func (s *logSize) changeLocked(bytes int64) {
+	s.bytes += bytes
+	if s.budget != nil {
+		s.budget.add(bytes)
+	}
+}
+
+// append counts entries that were added to the log.
+func (s *logSize) append(logs []*raft.Log) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var sum int64
+	for _, l := range logs {
+		if n := len(s.stretches); n == 0 || s.stretches[n-1].bytes >= stretchBytes {
+			s.stretches = append(s.stretches, stretch{first: l.Index})
+		}
+		end, bytes := &s.stretches[len(s.stretches)-1], int64(len(l.Data))+entryOverheadBytes
+		end.last, end.bytes = l.Index, end.bytes+bytes
+		sum += bytes
+	}
+	s.changeLocked(sum)
+}
+
+// remove forgets the entries between two indexes, which are at either end of the log.
+func (s *logSize) remove(from, to uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	kept, sum := s.stretches[:0], int64(0)
+	for _, c := range s.stretches {
+		count := c.last - c.first + 1
+		switch {
+		case from <= c.first && c.last <= to:
+			continue
+		case from <= c.first && c.first <= to:
+			c.first = to + 1
+		case from <= c.last && c.last <= to:
+			c.last = from - 1
+		}
+		c.bytes = c.bytes * int64(c.last-c.first+1) / int64(count)
+		kept, sum = append(kept, c), sum+c.bytes
+	}
+	s.stretches = kept
+	s.changeLocked(sum - s.bytes)
+}
+
+// total returns the size of the log.
+func (s *logSize) total() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.bytes
+}
+
+// within returns the first index of the longest end of the log that has at most the given size.
+// It is 0 if the whole log fits.
+func (s *logSize) within(bytes int64) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := len(s.stretches) - 1; i >= 0; i-- {
+		c := s.stretches[i]
+		if c.bytes > bytes {
+			return c.last + 1 - uint64(int64(c.last-c.first+1)*bytes/c.bytes)
+		}
+		bytes -= c.bytes
+	}
+	return 0
+}
+
+// through returns about how many bytes the entries up to an index have.
+func (s *logSize) through(index uint64) (bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.stretches {
+		if c.first > index {
+			break
+		}
+		bytes += c.bytes
+	}
+	return bytes
+}

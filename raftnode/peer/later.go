@@ -1,0 +1,25 @@
+package peer
+
+import (
+	"strings"
+
+	"github.com/quorate-db/quorate/kv"
+)
+
+// The methods with which nodes find and repair damage. Earlier releases lack them.
+const (
+	// raftnode
+	MethodRepair Method = 12 // a damaged replica asks for a whole state
+	MethodLogEnd Method = 13 // where a replica's log ends
+
+	// internal/server
+	MethodLineage Method = 100 // whether the sender's data directory is an old copy
+	MethodCheck   Method = 101 // begins a check of stored data, or returns its result
+	MethodDigest  Method = 102 // a replica's digest at a time
+)
+
+// LacksMethod reports whether err is the answer of a node that has no handler for the method,
+// because it runs an earlier release. Those releases mark that only by their text.
+func LacksMethod(err error) bool {
+	return err != nil && kv.CodeOf(err) == kv.CodeInvalid && strings.Contains(err.Error(), "is not served by node")
+}

@@ -1,0 +1,54 @@
+package raftlog
+
+import (
+	"context"
+
+	"github.com/quorate-db/quorate/kv"
+)
+
+// reclaimBytesMin is the least amount of deleted entries that is worth rewriting the others for.
+const reclaimBytesMin = 1 << 20
+
+// Reclaim frees the disk space of deleted entries, if they take more than the others. liveBytes is
+// the caller's figure of those. Reclaim copies them, and needs that much free space.
+//
+// Pebble would not do this in time: it leaves a table in level 0 until there are many, however
+// much of it is deleted.
+func (s *Shared) Reclaim(ctx context.Context, liveBytes int64) error {
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.exit()
+	if s.fence.err() != nil || s.fence.workFails() { // Pebble retries, and another flush would only queue up
+		return nil
+	}
+	if s.db.Metrics().Total().TablesSize < 2*liveBytes+reclaimBytesMin {
+		return nil
+	}
+	if err := s.db.Compact(ctx, []byte{tagLog}, []byte{tagLog + 1}, false); err != nil {
+		return kv.Errorf(codeOf(err), kv.OutcomeNone, "raft log: compact: %w", err)
+	}
+	return nil
+}
+
+// workFails reports whether the last flush or compaction failed.
+func (f *fence) workFails() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.failing
+}
+
+// Bytes estimates the size of the entries that are in tables. Right after the store was opened,
+// those are all of them. It returns 0 if the tables cannot be read.
+func (s *Store) Bytes() int64 {
+	run, _ := s.ledger.view()
+	if run.empty() || s.shared.enter() != nil {
+		return 0
+	}
+	defer s.shared.exit()
+	n, err := s.shared.db.EstimateDiskUsage(s.replica.logKey(run.first), s.replica.logKey(run.last))
+	if err != nil {
+		return 0 // reading the entries reports it
+	}
+	return int64(n)
+}

@@ -1,0 +1,304 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/peer"
+)
+
+const (
+	// repairPoll is how often a replica under repair checks its role and its progress, and
+	// repairRetry the pause after an attempt that failed.
+	repairPoll  = 50 * time.Millisecond
+	repairRetry = time.Second
+	// repairByMove is how long a replica that applies nothing waits for a leader of an earlier
+	// release. Then it stops, and the control plane replaces it.
+	repairByMove = 10 * time.Second
+)
+
+// The questions of peer.MethodRepair. All are answered without content, or refused.
+const (
+	askWhole byte = iota + 1 // whether the replica has an undamaged state
+	askDonor                 // whether it also leads, and has the sender as a member
+	askState                 // the same, and that it sends a state at or above an index
+)
+
+// Repairable is a StateMachine that can be damaged without ending its replica (R17). Its Apply
+// returns kv.CodeCorrupt at an entry that needs damaged data.
+type Repairable interface {
+	// Damage returns why the state has to be replaced, nil if it is whole. It must be cheap. A
+	// damaged machine also installs an image at its applied index, and is whole afterwards.
+	Damage() error
+}
+
+// repair is what a replica knows about the damage of its state (R17).
+type repair struct {
+	// halted: committed entries are not applied, until Raft is started again.
+	halted atomic.Bool
+	// missing is why Raft cannot start before a state has arrived; nil if it can.
+	missing atomic.Pointer[error]
+	// hopeless: the last search found no other replica with a whole state.
+	hopeless atomic.Bool
+	fetched  bool // a state was installed since the start; owned by the supervisor
+
+	mu      sync.Mutex
+	since   time.Time          // when the running repair began; zero if none runs
+	sending map[kv.NodeID]bool // as a leader: the nodes that are being sent the state
+}
+
+// damage returns why the replica needs the state of another one, nil if it does not.
+func (r *Replica) damage() error {
+	if cause := r.repair.missing.Load(); cause != nil {
+		return *cause
+	}
+	if m, ok := r.machine.(Repairable); ok {
+		return m.Damage()
+	}
+	return nil
+}
+
+// needs reports whether a state at an index would be installed (protocols.md rule 4: old snapshots
+// are refused).
+func (r *Replica) needs(index uint64) bool {
+	applied := r.machine.Applied().Index
+	return index > applied || index == applied && r.damage() != nil
+}
+
+// Repair begins to replace the state if it is damaged. It reports whether another replica can
+// be expected to serve meanwhile. The host calls it every second; call it after a read has met damage.
+func (r *Replica) Repair() (relieved bool) {
+	if r.damage() == nil || r.failure.Load() != nil {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.repair.mu.Lock()
+	defer r.repair.mu.Unlock()
+	if r.repair.since.IsZero() && !r.closing {
+		r.repair.since = time.Now()
+		r.repair.hopeless.Store(false)
+		r.wg.Go(r.runRepair)
+	}
+	return !r.repair.hopeless.Load()
+}
+
+// runRepair returns when the state is whole, or the replica has stopped.
+func (r *Replica) runRepair() {
+	cause, began := r.damage(), time.Now()
+	r.log.Error("the replica's data is damaged; fetching a whole copy", "err", cause)
+	for r.damage() != nil && r.failure.Load() == nil && r.ctx.Err() == nil {
+		var found bool
+		_, _, led := r.leading()
+		if led {
+			found = r.yieldToWhole()
+		} else {
+			found = r.fetchState(time.Since(began) >= repairByMove)
+		}
+		if led || found || time.Since(began) >= repairByMove {
+			r.repair.hopeless.Store(!found)
+		}
+		r.awaitRepair(repairRetry, func() bool { _, _, leads := r.leading(); return leads != led })
+	}
+	if r.damage() == nil {
+		r.log.Info("the damaged data was replaced", "took", time.Since(began))
+		if hook := r.host.opts.Hooks.Repaired; hook != nil {
+			hook(r.id, cause)
+		}
+	}
+	r.repair.mu.Lock()
+	defer r.repair.mu.Unlock()
+	r.repair.since = time.Time{}
+}
+
+// awaitRepair waits until the state is whole or done returns true, at most for limit.
+func (r *Replica) awaitRepair(limit time.Duration, done func() bool) {
+	for began := time.Now(); r.damage() != nil && time.Since(began) < limit && !done(); {
+		select {
+		case <-time.After(repairPoll):
+		case <-r.ctx.Done():
+			return
+		}
+	}
+}
+
+func (r *Replica) askRepair(node kv.NodeID, question byte) error {
+	ctx, cancel := context.WithTimeout(r.ctx, r.host.opts.Timing.Election)
+	defer cancel()
+	req := appendUvarint(appendServerID([]byte{wireFormat, question}, r.id), r.machine.Applied().Index)
+	_, err := peer.Call(ctx, r.host.opts.Mesh, node, peer.MethodRepair, req)
+	return err
+}
+
+// yieldToWhole hands leadership to a voter that is not damaged, and reports whether there is one.
+func (r *Replica) yieldToWhole() (found bool) {
+	for _, m := range r.members() {
+		if !m.Voter || m.ID == r.id {
+			continue
+		}
+		if err := r.askRepair(m.ID.Node, askWhole); err != nil && !peer.LacksMethod(err) {
+			continue
+		}
+		found = true
+		if r.Transfer(r.ctx, m.ID) == nil {
+			break
+		}
+	}
+	return found
+}
+
+// fetchState has the leader send its state, and reports whether it has a whole one. With impatient,
+// the replica stops if it applies nothing and the leader may be of a release that cannot send it.
+func (r *Replica) fetchState(impatient bool) (found bool) {
+	var nodes []kv.NodeID
+	if leader, ok := r.Leader(); ok {
+		nodes = append(nodes, leader)
+	} else if r.inst.Load() == nil && r.host.opts.Peers != nil {
+		nodes = r.host.opts.Peers() // without a state, it may know no members
+	}
+	errs := make([]error, len(nodes))
+	var wg sync.WaitGroup
+	for i, node := range nodes {
+		wg.Go(func() { errs[i] = r.askRepair(node, askDonor) })
+	}
+	wg.Wait()
+	if i := slices.Index(errs, nil); i >= 0 {
+		r.fetchFrom(nodes[i])
+		return true
+	}
+	old := slices.ContainsFunc(errs, peer.LacksMethod)
+	if cause := r.damage(); old && impatient && cause != nil && r.record.Kind == Durable && (r.repair.halted.Load() || r.inst.Load() == nil) {
+		r.fail(replicaFailed, cause)
+	}
+	return old
+}
+
+// fetchFrom asks a leader for its state, and waits for it. The replica applies nothing meanwhile, or
+// it would overtake that state. It still votes and stores entries.
+func (r *Replica) fetchFrom(leader kv.NodeID) {
+	r.repair.halted.Store(true)
+	if r.askRepair(leader, askState) == nil {
+		leads := func() bool { _, _, leads := r.leading(); return leads }
+		staging := func() bool {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			return r.stage != nil
+		}
+		r.awaitRepair(sendPatience, func() bool { return staging() || leads() })
+		for r.damage() != nil && r.ctx.Err() == nil && staging() && !leads() {
+			r.awaitRepair(repairPoll, leads)
+		}
+	}
+	if r.repair.halted.Load() && r.inst.Load() != nil {
+		r.restart("no state has replaced the damaged one; applying the log again")
+	}
+}
+
+// handleRepair answers the questions of a damaged replica. They are addressed to a node, because
+// the sender may not know the members of its shard.
+func (h *Host) handleRepair(from kv.NodeID, req []byte, reply func([]byte, error)) {
+	in := wireReader{rest: req}
+	in.format()
+	question, asker, index := in.byte(), in.serverID(), in.uvarint()
+	if in.done("question of a damaged replica") != nil || asker.Node != from || question < askWhole || question > askState {
+		reply(nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "malformed message from node %s", from))
+		return
+	}
+	r, ok := h.Replica(asker.Shard)
+	if !ok || r.mute.Load() > 0 || r.damage() != nil {
+		reply(nil, kv.Errorf(kv.CodeNoReplica, kv.OutcomeNotApplied, "node %s has no whole replica of shard %s", h.opts.Node, asker.Shard))
+		return
+	}
+	inst, term, ready := r.ready()
+	_, member := r.member(asker)
+	switch {
+	case question != askWhole && !(ready && member):
+		reply(nil, r.errNotLeader())
+	case question == askState && !r.sendState(inst, term, asker, index):
+		reply(nil, kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "replica %s is still sending its state", r.id))
+	default:
+		reply([]byte{wireFormat}, nil)
+	}
+}
+
+// sendState begins to send a state at or above an index, and reports false if it cannot now.
+func (r *Replica) sendState(inst *instance, term uint64, to kv.ServerID, index uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.repair.mu.Lock()
+	defer r.repair.mu.Unlock()
+	if r.closing || r.repair.sending[to.Node] {
+		return false
+	}
+	if r.repair.sending == nil {
+		r.repair.sending = map[kv.NodeID]bool{}
+	}
+	r.repair.sending[to.Node] = true
+	r.wg.Go(func() {
+		if err := r.carryState(inst, term, to, index); err != nil && r.ctx.Err() == nil {
+			r.log.Warn("could not send the state to a damaged replica", "to", to.Node, "err", err)
+		}
+		r.repair.mu.Lock()
+		defer r.repair.mu.Unlock()
+		delete(r.repair.sending, to.Node)
+	})
+	return true
+}
+
+func (r *Replica) carryState(inst *instance, term uint64, to kv.ServerID, index uint64) error {
+	ctx, cancel := context.WithTimeout(r.ctx, sendPatience)
+	defer cancel()
+	// The receiver may have been applying entries while it asked.
+	if err := r.WaitApplied(ctx, max(index, inst.raft.CommitIndex())); err != nil {
+		return err
+	}
+	meta, data, err := r.snaps.Open(snapshotID)
+	if err != nil {
+		return err
+	}
+	_, err = r.sendSnapshot(inst.transport, to, &raft.InstallSnapshotRequest{Term: term, LastLogIndex: meta.Index, LastLogTerm: meta.Term}, data)
+	return errors.Join(err, data.Close())
+}
+
+// errStateMissing marks the reasons for which Raft cannot start from the machine's state.
+var errStateMissing = errors.New("its state is lost")
+
+// awaitsState takes the outcome of starting Raft. It reports whether that failed for lack of a state
+// which another node may send.
+func (r *Replica) awaitsState(err error) bool {
+	if !errors.Is(err, errStateMissing) || r.host.opts.Peers == nil {
+		r.repair.missing.Store(nil)
+		return false
+	}
+	r.repair.missing.Store(&err)
+	r.Repair()
+	return true
+}
+
+// damageProblem returns the problem of a damaged replica, nil for a whole one.
+func (r *Replica) damageProblem() *kv.Problem {
+	cause := r.damage()
+	if cause == nil {
+		return nil
+	}
+	p := &kv.Problem{Code: "replica-damaged", Severity: kv.SeverityWarning, Summary: fmt.Sprintf("its data is damaged: %v", cause),
+		Help: "nothing: it is being rebuilt from a whole copy. Check the node's disk"}
+	r.repair.mu.Lock()
+	defer r.repair.mu.Unlock()
+	if !r.repair.since.IsZero() {
+		p.SinceMs = r.repair.since.UnixMilli()
+	}
+	if r.repair.hopeless.Load() {
+		p.Severity = kv.SeverityCritical
+		p.Help = "no whole copy can be reached, so this one is kept: start the shard's other nodes. If there is none, restore a backup"
+	}
+	return p
+}

@@ -1,0 +1,51 @@
+package raftnode
+
+import (
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate-db/quorate/kv"
+)
+
+// Status returns the replica's view of itself and its shard.
+func (r *Replica) Status() kv.ReplicaStatus {
+	s := kv.ReplicaStatus{
+		ID:           r.id,
+		Role:         kv.RoleStopped,
+		Members:      append([]kv.Member(nil), r.members()...),
+		AppliedIndex: r.machine.Applied().Index,
+		Received:     r.received.Load(),
+	}
+	if cause := r.failure.Load(); cause != nil && !r.gone() {
+		s.Failure = (*cause).Error()
+	}
+	s.Problem = r.problem()
+	inst := r.inst.Load()
+	if inst == nil {
+		return s
+	}
+	s.Term = inst.raft.CurrentTerm()
+	s.LastIndex = inst.raft.LastIndex()
+	s.CommitIndex = inst.raft.CommitIndex()
+	aside := r.aside() // then the log may be out of reach
+	if s.Leader, _ = r.Leader(); s.Leader == 0 && !aside {
+		if end, err := r.positionAt(s.LastIndex); err == nil {
+			s.LastTerm = end.term
+		}
+	}
+	switch inst.raft.State() {
+	case raft.Leader:
+		s.Role = kv.RoleLeader
+		_, _, ready := r.ready()
+		s.LeaderReady = ready && !aside
+	case raft.Candidate:
+		s.Role = kv.RoleCandidate
+	case raft.Follower:
+		s.Role = kv.RoleLearner
+		for _, m := range s.Members {
+			if m.ID == r.id && m.Voter {
+				s.Role = kv.RoleFollower
+			}
+		}
+	}
+	return s
+}

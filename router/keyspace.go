@@ -1,0 +1,51 @@
+package router
+
+import (
+	"context"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
+)
+
+// ReadKeyspace has the shard of the keyspace with a prefix answer a read, which may also count keys or ask
+// for leases. A keyspace is one shard, so the answer is one state. It ignores the views and MinVersion of
+// opts. Served.Node is the shard's leader as far as this node knows it.
+func (r *Router) ReadKeyspace(ctx context.Context, prefix []byte, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error) {
+	ctx, cancel := bounded(ctx)
+	defer cancel()
+	req.Keyspace, req.AtRevision = opts.Keyspace, opts.AtRevision
+	a := attempts{r: r, op: OpRead}
+	for {
+		d, err := r.locate(prefix, kv.OutcomeNone)
+		if err == nil {
+			var resp *kvpb.ReadResponse
+			if resp, err = r.readKeyspaceOnce(ctx, &a, d, req, opts); err == nil {
+				s := served(kv.ShardID(d.Shard), a.target(d), opts.Consistency, resp)
+				s.Keyspace, s.At = resp.Keyspace, kv.Version(resp.At)
+				return resp, s, nil
+			} else if kv.ReasonOf(err) != 0 {
+				return nil, kv.Served{}, err
+			}
+		}
+		if err := a.again(ctx, err); err != nil {
+			return nil, kv.Served{}, err
+		}
+	}
+}
+
+func (r *Router) readKeyspaceOnce(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, error) {
+	if opts.Consistency == kv.Stale {
+		if resp, _, err := r.readStale(ctx, a, d, req, kv.ReadOptions{At: opts.At}); err == nil {
+			return resp, nil
+		}
+	}
+	req.At, req.MinVersion, req.ThroughLocks = uint64(opts.At), uint64(opts.At), false
+	resp, node, err := r.readLatest(ctx, a, d, req)
+	switch {
+	case err != nil:
+		return nil, err
+	case resp.Reason != 0:
+		return nil, kv.Refused(resp.Reason, kv.OutcomeNone, resp.Detail)
+	}
+	return resp, r.readRefusal(kv.ShardID(d.Shard), node, resp)
+}

@@ -1,0 +1,78 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// Compactor is an Engine that frees the space of deleted keys on request.
+type Compactor interface {
+	// Compact rewrites [start, end) without its deleted keys, except those that an open snapshot
+	// shows. It works in slices, so that it needs little free space. ctx ends it between two.
+	Compact(ctx context.Context, start, end []byte) error
+}
+
+// StepCounter is an Iterator that knows how much work its moves were.
+type StepCounter interface {
+	// Steps returns the number of entries that the iterator has passed, including deleted keys that
+	// no compaction has removed yet.
+	Steps() int
+}
+
+// sliceBytes is about how much one step of Compact reads.
+const sliceBytes = 16 << 20
+
+func (e *pebbleEngine) Compact(ctx context.Context, start, end []byte) error {
+	// Pebble would flush too, but would wait for ever on a full disk.
+	if err := e.Flush(); err != nil {
+		return err
+	}
+	bounds, err := e.slices(start, end)
+	for i := 1; i < len(bounds) && err == nil; i++ {
+		if e.pace.flushFails() {
+			return errFlushFailed
+		}
+		err = e.db.Compact(ctx, bounds[i-1], bounds[i], false)
+	}
+	return mark(err)
+}
+
+// slices returns ascending keys from start to end with about sliceBytes of tables between them.
+func (e *pebbleEngine) slices(start, end []byte) ([][]byte, error) {
+	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(start, end))
+	if err != nil {
+		return nil, err
+	}
+	tables := slices.Concat(levels...)
+	slices.SortFunc(tables, func(x, y pebble.SSTableInfo) int { return bytes.Compare(x.Largest.UserKey, y.Largest.UserKey) })
+	bounds, size := [][]byte{start}, uint64(0)
+	for _, t := range tables {
+		last := t.Largest.UserKey // Pebble's compactions include their end
+		if size += t.Size; size >= sliceBytes && bytes.Compare(bounds[len(bounds)-1], last) < 0 && bytes.Compare(last, end) < 0 {
+			// Right after the table, so that the next slice does not include it.
+			bounds, size = append(bounds, append(bytes.Clone(last), 0)), 0
+		}
+	}
+	if bytes.Compare(bounds[len(bounds)-1], end) < 0 {
+		bounds = append(bounds, end)
+	}
+	return bounds, nil
+}
+
+func (it pebbleIter) Steps() int {
+	stats := it.Stats()
+	return stats.ForwardStepCount[pebble.InternalIterCall] + stats.ReverseStepCount[pebble.InternalIterCall]
+}
+
+// fitDisk bounds a compaction to about a thirtieth of the disk, because it needs room for a copy of what
+// it merges. One from level 0 merges a few memtables with the whole next level. Any other merges one
+// table with about ten.
+func fitDisk(opts *pebble.Options, diskBytes int64) {
+	opts.LBaseMaxBytes = min(opts.LBaseMaxBytes, max(diskBytes/64, 1<<20))
+	for i := range opts.TargetFileSizes {
+		opts.TargetFileSizes[i] = min(opts.TargetFileSizes[i], max(diskBytes/400, 256<<10))
+	}
+}

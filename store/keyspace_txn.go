@@ -1,0 +1,273 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
+)
+
+var errSeveralShards = because(kvpb.Reason_REASON_SEVERAL_SHARDS, "a transaction that writes in a keyspace cannot name keys outside of it")
+
+// accepts returns why the shard does not evaluate a transaction at all, nil if it does.
+func (a *applier) accepts(t *kvpb.Txn) *refusal {
+	st := &a.st
+	needs := kv.NeedsKeyspace(t)
+	if !needs && !st.isKeyspace() {
+		return nil
+	}
+	if no := st.isNamed(t.Keyspace); no != nil {
+		return no
+	}
+	loads, others, writes := false, false, false
+	for op := range kv.OpsOf(t) {
+		loads, others = loads || op.Kind == kvpb.OpKind_OP_LOAD, others || op.Kind != kvpb.OpKind_OP_LOAD
+		writes = writes || kv.WritesKeys(op.Kind) && kv.ShardSpan(st.desc).Overlaps(spanOf(op))
+	}
+	switch {
+	case writes && (len(a.txn.list) > 0 || len(a.txn.ranges) > 0): // the overlay begins with keys of other shards (K3)
+		return errSeveralShards
+	case loads && (others || st.stage() != kvpb.KeyspaceStage_STAGE_LOADING):
+		return because(kvpb.Reason_REASON_NOT_OPEN, "keys are loaded only into a keyspace that is loading, and without other operations")
+	case !loads && (needs || writes):
+		return st.serves("")
+	}
+	return nil
+}
+
+// spanOf returns the keys that an operation may change. A revocation may change any in its keyspace.
+func spanOf(op *kvpb.Op) kv.Span {
+	switch op.Kind {
+	case kvpb.OpKind_OP_DELETE_RANGE:
+		return kv.Span{Start: op.Key, End: op.EndKey}
+	case kvpb.OpKind_OP_REVOKE:
+		return kv.Span{Start: op.Key, End: kv.PrefixEnd(op.Key)}
+	default:
+		return kv.Span{Start: op.Key, End: after(op.Key)}
+	}
+}
+
+// choose evaluates the guards of the transactions inside a branch, before any operation runs.
+func (a *applier) choose(ops []*kvpb.Op, v kv.Version) error {
+	for _, op := range ops {
+		if op.Txn == nil {
+			continue
+		}
+		failed, _, err := a.guards(op.Txn.Guards, v)
+		if err != nil {
+			return err
+		}
+		if a.txn.held == nil {
+			a.txn.held = map[*kvpb.Op]bool{}
+		}
+		a.txn.held[op] = failed < 0
+		if err := a.choose(a.branchOf(op), v); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *applier) branchOf(op *kvpb.Op) []*kvpb.Op {
+	if a.txn.held[op] {
+		return op.Txn.Then
+	}
+	return op.Txn.Otherwise
+}
+
+// compare evaluates GUARD_COMPARE. t is the guard's key.
+func (a *applier) compare(g *kvpb.Guard, t *touched) (bool, error) {
+	if len(g.EndKey) == 0 {
+		return a.compareKey(g, t)
+	}
+	var keys [][]byte
+	var err error
+	if bytes.Compare(g.Key, g.EndKey) < 0 {
+		keys, err = a.liveKeys(g.Key, g.EndKey, kv.ComparedKeysMax+1)
+	}
+	switch a.txn.compared += len(keys); {
+	case err != nil:
+		return false, err
+	case len(keys) > kv.ComparedKeysMax || a.txn.compared > kv.RevisionKeysMax:
+		return false, because(kvpb.Reason_REASON_TOO_LARGE, "a compared range has at most %d keys, and all of a transaction %d", kv.ComparedKeysMax, kv.RevisionKeysMax)
+	case len(keys) == 0:
+		return a.compareKey(g, &touched{})
+	}
+	for _, key := range keys {
+		h, err := a.head(key)
+		if err != nil {
+			return false, err
+		}
+		if holds, err := a.compareKey(g, &touched{key: key, base: h, now: *h}); !holds || err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func (a *applier) compareKey(g *kvpb.Guard, t *touched) (bool, error) {
+	var order int
+	switch r := t.now.revisions(); g.Target {
+	case kvpb.CompareTarget_TARGET_WRITES:
+		order = cmp.Compare(r.writes, g.Bound)
+	case kvpb.CompareTarget_TARGET_CREATE_REVISION:
+		order = cmp.Compare(r.created, g.Bound)
+	case kvpb.CompareTarget_TARGET_REVISION:
+		order = cmp.Compare(r.revision, g.Bound)
+	case kvpb.CompareTarget_TARGET_LEASE:
+		order = cmp.Compare(r.lease, g.Bound)
+	default:
+		if !t.now.exists() {
+			return false, nil
+		}
+		rec, err := a.record(t)
+		if err != nil {
+			return false, err
+		}
+		order = bytes.Compare(rec.value, g.Value)
+	}
+	switch g.Relation {
+	case kvpb.CompareRelation_RELATION_EQUAL:
+		return order == 0, nil
+	case kvpb.CompareRelation_RELATION_NOT_EQUAL:
+		return order != 0, nil
+	case kvpb.CompareRelation_RELATION_LESS:
+		return order < 0, nil
+	default:
+		return order > 0, nil
+	}
+}
+
+// keyspaceOp evaluates an operation that is about no single key.
+func (a *applier) keyspaceOp(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget) (err error) {
+	switch op.Kind {
+	case kvpb.OpKind_OP_TXN:
+		out.Succeeded = a.txn.held[op]
+		out.Ops, err = a.run(a.branchOf(op), v, left)
+		return err
+	case kvpb.OpKind_OP_READABLE:
+		if no := a.st.readable(op.Revision); no != nil && op.Revision != 0 {
+			return no
+		}
+	case kvpb.OpKind_OP_COMPACT:
+		if no := a.st.readable(op.Revision); no != nil {
+			return no
+		}
+		if op.Revision == a.st.ks.compacted && op.Revision != 0 {
+			return because(kvpb.Reason_REASON_COMPACTED, "revisions below %d were compacted already", op.Revision)
+		}
+		a.txn.compact = max(a.txn.compact, op.Revision)
+	default:
+		return a.leaseOp(op, out)
+	}
+	return nil
+}
+
+// store makes a key exist for OP_PUT, OP_ADD or OP_LOAD, with the expiry that out has. In a keyspace,
+// it gives the key its revisions, its lease or the default TTL.
+func (a *applier) store(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult, contentType string, value []byte) error {
+	if !a.st.isKeyspace() || t.elsewhere != nil {
+		a.put(t, v, out.ExpiresMs, contentType, value)
+		return nil
+	}
+	if (op.KeepValue || op.KeepLease) && !t.now.exists() {
+		if op.Lease != 0 { // like etcd, report a missing lease first
+			if _, err := a.revisionsFor(op, t); err != nil {
+				return err
+			}
+		}
+		return because(kvpb.Reason_REASON_KEY_NOT_FOUND, "the key does not exist, so it has no value or lease to keep")
+	}
+	if op.KeepValue {
+		rec, err := a.record(t)
+		if err != nil {
+			return err
+		}
+		contentType, value = string(rec.contentType), rec.value
+	}
+	r, err := a.revisionsFor(op, t)
+	switch {
+	case err != nil:
+		return err
+	case r.lease != 0 && op.TtlMs != 0:
+		return errKeyLeased
+	case r.lease != 0:
+		out.ExpiresMs = 0
+	case out.ExpiresMs == 0 && op.Loaded == nil && !(t.now.exists() && t.now.revisions().lease == 0 && (op.KeepExpiry || op.Kind == kvpb.OpKind_OP_ADD)):
+		out.ExpiresMs = a.expiry(a.st.desc.Keyspace.DefaultTtlMs)
+	}
+	a.putRevised(t, v, out.ExpiresMs, contentType, value, r)
+	return nil
+}
+
+var errKeyLeased = because(kvpb.Reason_REASON_KEY_LEASED, "the key has a lease, so it cannot have a time to live: renew the lease")
+
+// revisionsFor returns the revisions and the lease that an operation gives a key.
+func (a *applier) revisionsFor(op *kvpb.Op, t *touched) (*revised, error) {
+	next, base := a.st.ks.revision+1, t.base.revisions()
+	r := &revised{revision: next, created: cmp.Or(base.created, next), writes: base.writes + 1}
+	if l := op.Loaded; l != nil {
+		r.revision, r.created, r.writes = l.Revision, l.CreateRevision, l.Writes
+	}
+	if op.Lease == 0 {
+		if now := t.now.revisions(); op.KeepLease || op.Kind == kvpb.OpKind_OP_ADD {
+			r.lease, r.leaseTTLMs = now.lease, now.leaseTTLMs
+		}
+		return r, nil
+	}
+	l, err := a.lease(op.Lease)
+	if l == nil && err == nil {
+		if op.Loaded == nil {
+			return nil, errNoLease(op.Lease)
+		}
+		l, err = a.grant(op.Lease, op.Loaded.LeaseTtlMs)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.lease, r.leaseTTLMs = l.Id, l.TtlMs
+	return r, nil
+}
+
+// load evaluates OP_LOAD.
+func (a *applier) load(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult) error {
+	t.loaded = max(t.loaded, op.Revision, op.Loaded.Revision)
+	if op.Loaded.Deleted {
+		t.remove()
+		return nil
+	}
+	out.ExpiresMs = a.expiry(op.TtlMs)
+	return a.store(op, t, v, out, op.ContentType, op.Value)
+}
+
+// settle checks a keyspace's limits against what a transaction has done. If they hold, it writes what
+// the transaction changes beside keys; commitTxn must follow.
+func (a *applier) settle() error {
+	st := &a.st
+	if !st.isKeyspace() {
+		return nil
+	}
+	var keys, size, growth int64
+	for _, t := range a.txn.list {
+		if t.revises() {
+			keys, size = keys+1, size+int64(len(t.key)+t.now.valueLen)
+			growth += t.now.liveBytes(t.key) - t.base.liveBytes(t.key)
+		}
+	}
+	if keys > kv.RevisionKeysMax || size > kv.RevisionBytesMax {
+		return errRevisionBig
+	}
+	if k := st.desc.Keyspace; growth > 0 && st.ks.liveBytes+growth > k.QuotaBytes {
+		return because(kvpb.Reason_REASON_QUOTA, "keyspace %q would exceed its quota of %d bytes: delete keys, or raise the quota", k.Name, k.QuotaBytes)
+	}
+	if err := a.countAttached(); err != nil {
+		return err
+	}
+	a.writeLeases()
+	st.ks.compacted = max(st.ks.compacted, a.txn.compact)
+	return nil
+}
+
+var errRevisionBig = because(kvpb.Reason_REASON_TOO_LARGE, "one revision changes at most %d keys of %d bytes together: delete smaller ranges",
+	kv.RevisionKeysMax, kv.RevisionBytesMax)

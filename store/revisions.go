@@ -1,0 +1,222 @@
+package store
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/store/engine"
+)
+
+// revised is what a record of a keyspace has beside the rest. It is zero elsewhere.
+type revised struct{ revision, created, writes, lease, leaseTTLMs int64 }
+
+func (r *revised) describe(item *kvpb.Item) *kvpb.Item {
+	item.Revision, item.CreateRevision, item.Writes = r.revision, r.created, r.writes
+	item.Lease, item.LeaseTtlMs = r.lease, r.leaseTTLMs
+	return item
+}
+
+// revisions returns zeros for a key that is absent or outside of keyspaces.
+func (h *head) revisions() revised {
+	if h.revised == nil {
+		return revised{}
+	}
+	return *h.revised
+}
+
+// liveBytes returns what a key counts towards the quota.
+func (h *head) liveBytes(key []byte) int64 {
+	if !h.exists() {
+		return 0
+	}
+	return int64(len(key) + h.valueLen)
+}
+
+// revises reports whether the transaction puts or deletes a key of this shard.
+func (t *touched) revises() bool {
+	return t.dirty && t.elsewhere == nil && t.now.version != t.base.version
+}
+
+// makeRevision makes a revision the current one, at version v.
+func (a *applier) makeRevision(revision int64, v kv.Version) {
+	a.st.ks.revision = revision
+	a.setRow(a.st.row(tableRevisions, revision), int64(v))
+}
+
+// revise counts the changes of a transaction in a keyspace, before they are written (K2).
+func (a *applier) revise(v kv.Version) {
+	changed := planted.On(planted.RevisionForNothing)
+	for _, t := range a.txn.list {
+		if t.revises() {
+			changed = true
+			a.st.ks.liveBytes += t.now.liveBytes(t.key) - t.base.liveBytes(t.key)
+			a.st.ks.revision = max(a.st.ks.revision, t.loaded)
+		}
+	}
+	if changed && a.st.isOpen() {
+		a.makeRevision(a.st.ks.revision+1, v)
+	}
+}
+
+func because(reason kvpb.Reason, format string, args ...any) *refusal {
+	return &refusal{status: kvpb.Status_STATUS_CONFLICT, reason: reason, detail: fmt.Sprintf(format, args...)}
+}
+
+// serves returns why the shard is not an open keyspace, or not the one of a name if that is given.
+func (s *state) serves(name string) *refusal {
+	if no := s.isNamed(name); no != nil || s.isOpen() {
+		return no
+	}
+	if s.stage() == kvpb.KeyspaceStage_STAGE_DROPPING {
+		return because(kvpb.Reason_REASON_NOT_OPEN, "keyspace %q is being dropped", s.desc.Keyspace.Name)
+	}
+	return because(kvpb.Reason_REASON_NOT_OPEN, "keyspace %q is loading", s.desc.Keyspace.Name)
+}
+
+func (s *state) isNamed(name string) *refusal {
+	switch {
+	case name != "" && s.desc.Keyspace.GetName() != name:
+		return because(kvpb.Reason_REASON_NO_KEYSPACE, "there is no keyspace %q at these keys", name)
+	case !s.isKeyspace():
+		return because(kvpb.Reason_REASON_NO_KEYSPACE, "leases and revisions need a keyspace, and the key is in none")
+	}
+	return nil
+}
+
+// readable returns why a revision cannot be read, nil if it can.
+func (s *state) readable(revision int64) *refusal {
+	switch {
+	case revision > s.ks.revision:
+		return because(kvpb.Reason_REASON_FUTURE_REVISION, "revision %d is in the future: the keyspace is at %d", revision, s.ks.revision)
+	case revision < s.ks.compacted:
+		return because(kvpb.Reason_REASON_COMPACTED, "revisions below %d were compacted", s.ks.compacted)
+	}
+	return nil
+}
+
+// rounded is a horizon that keeps a whole revision readable, with what its changes replaced (K4).
+type rounded struct {
+	horizon  kv.Version
+	revision int64    // the least one that stays; 0 = all do
+	rows     [][]byte // of the revisions below it
+}
+
+// roundHorizon rounds a horizon down to just below the version of a revision. It passes at most limit
+// revisions.
+func roundHorizon(src iterSource, s *state, horizon kv.Version, limit int) (rounded, error) {
+	out := rounded{horizon: horizon}
+	if !s.isOpen() {
+		return out, nil
+	}
+	err := eachRow(src, s, tableRevisions, bigEndian(s.ks.oldest), nil, func(key, content []byte) (bool, error) {
+		var version int64
+		if err := readNumbers(content, &version); err != nil || kv.Version(version) > horizon {
+			return false, err
+		}
+		if out.revision != 0 {
+			out.rows = append(out.rows, s.row(tableRevisions, out.revision))
+		}
+		out.horizon, out.revision = kv.Version(version)-1, numberOf(key, 0)
+		if planted.On(planted.HorizonNotRounded) {
+			out.horizon = horizon
+		}
+		return len(out.rows) < limit, nil
+	})
+	return out, err
+}
+
+// raiseHorizon raises the horizon towards a version, and with it a keyspace's compacted revision.
+func (a *applier) raiseHorizon(to kv.Version, limit int) (more bool, err error) {
+	r, err := roundHorizon(a.newest(), &a.st, to, limit)
+	if err != nil {
+		return false, err
+	}
+	for _, key := range r.rows {
+		a.batch.Delete(key)
+	}
+	ks := &a.st.ks
+	ks.oldest, ks.compacted = max(ks.oldest, r.revision), max(ks.compacted, r.revision)
+	a.st.floors.horizon = max(a.st.floors.horizon, r.horizon)
+	return len(r.rows) >= limit, nil
+}
+
+// resolve checks what a read asks of a keyspace, and sets resp.At for a read at a revision. It reports
+// whether it has refused the read.
+func (v view) resolve(req *kvpb.ReadRequest, resp *kvpb.ReadResponse) (refused bool, err error) {
+	if req.Keyspace == "" && req.AtRevision == 0 && req.Leases == nil {
+		return false, nil
+	}
+	no := v.serves(req.Keyspace)
+	if no == nil && req.AtRevision != 0 {
+		no = v.readable(req.AtRevision)
+	}
+	if no != nil {
+		resp.Status, resp.Reason, resp.Detail = no.status, no.reason, no.detail
+		return true, nil
+	}
+	if req.AtRevision == 0 {
+		return false, nil
+	}
+	var version int64
+	err = eachRowOf(sameView{v.it}, v.state, tableRevisions, req.AtRevision, func(_, content []byte) (bool, error) {
+		return false, readNumbers(content, &version)
+	})
+	if resp.At = uint64(version); err == nil && version == 0 {
+		err = errChecksum // the state and the rows do not agree
+	}
+	return false, err
+}
+
+// countKeys returns how many keys of a range exist at a version.
+func (v view) countKeys(c *kvpb.Count, at kv.Version) (n int64, err error) {
+	toEnd := len(c.End) == 0 || len(v.desc.End) > 0 && bytes.Compare(c.End, v.desc.End) >= 0
+	if at >= v.applied.LastVersion && toEnd && bytes.Compare(c.Start, v.desc.Start) <= 0 {
+		return v.counters.keys, nil
+	}
+	if len(c.End) > 0 && bytes.Compare(c.Start, c.End) >= 0 {
+		return 0, nil
+	}
+	for _, p := range v.piecesIn(c.Start, c.End) {
+		v.it.SetBounds(p.dataSpan(c.Start, c.End))
+		found, err := countLive(v.it, at)
+		if err != nil {
+			return 0, err
+		}
+		n += found
+	}
+	return n, nil
+}
+
+func countLive(it engine.Iterator, at kv.Version) (n int64, err error) {
+	var prefix []byte
+	for ok := it.First(); ok; {
+		prefix = append(prefix[:0], it.Key()[:len(it.Key())-versionBytes]...)
+		if versionOf(it.Key()) > at {
+			ok = it.SeekGE(appendVersion(prefix, at))
+			continue
+		}
+		value, err := it.Value()
+		if err != nil {
+			return 0, err
+		}
+		if len(value) > checksumBytes+1 { // only a tombstone is that short, and checking values would take most of the time
+			n++
+		}
+		ok = skipKey(it, prefix)
+	}
+	return n, it.Error()
+}
+
+// figures answers the count and the leases that a read asks for.
+func (v view) figures(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadResponse) (err error) {
+	if req.Count != nil {
+		resp.Count, err = v.countKeys(req.Count, at)
+	}
+	if req.Leases != nil && err == nil {
+		resp.Leases, err = queryLeases(sameView{v.it}, v.state, req.Leases)
+	}
+	return err
+}
