@@ -9,7 +9,7 @@ import (
 // The sizes of a chart, in pixels.
 const (
 	chartWidth = 760
-	chartName  = 190 // left of the bars
+	chartName  = 250 // left of the bars
 	chartBar   = 14
 	chartGap   = 12
 )
@@ -38,6 +38,10 @@ func (r *results) chart() string {
 		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`+"\n", chartName-10, y+chartBar*len(r.systems)/2+4, html.EscapeString(l.name))
 		for i, s := range r.systems {
 			rate := r.rate(s, l.name)
+			if rate == 0 { // not measured
+				y += chartBar
+				continue
+			}
 			width := int(rate / most * (chartWidth - chartName - 60))
 			fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/><text x="%d" y="%d">%.0f</text>`+"\n",
 				chartName, y, width, chartBar-2, chartColours[i%len(chartColours)], chartName+width+6, y+chartBar-4, rate)

@@ -11,9 +11,9 @@ const settleFor = 15 * time.Second
 
 // measureIdle prints what a node costs while there are no requests: the average of three.
 func measureIdle(ctx context.Context, o options) error {
-	few, many := quorate(o.quorate, nodes, 12, "--setting", "merge_bytes=0"), quorate(o.quorate, nodes, 100, "--setting", "merge_bytes=0")
+	few, many := quorate(o, 12, "--setting", "merge_bytes=0"), quorate(o, 100, "--setting", "merge_bytes=0")
 	fmt.Printf("idle for %s, per node\n\n| | of a core | MiB |\n|---|---|---|\n", o.duration)
-	for _, s := range []system{few, many, etcd("etcd 3.7", o.etcdNew, false)} {
+	for _, s := range []system{few, many, etcd(o, etcdName, 1)} {
 		err := s.run(ctx, func(r *running) error {
 			if err := pause(ctx, settleFor); err != nil {
 				return err

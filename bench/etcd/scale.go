@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"runtime"
 	"strings"
@@ -29,45 +28,59 @@ const (
 )
 
 // scaleLoads are few clients and many, because the best number depends on the machines.
-var scaleLoads = []load{
-	{"put, 128 clients", workload("put"), 128},
-	{"put, 512 clients", workload("put"), 512},
-	{"get, 128 clients", workload("get"), 128},
-	{"get, 512 clients", workload("get"), 512},
+func scaleLoads(o options) []load {
+	many := []load{
+		{name: "put, 512 clients", workload: workload("put"), clients: 512, shared: true},
+		{name: "get, 512 clients", workload: workload("get"), clients: 512, shared: true},
+	}
+	if o.quick {
+		return many
+	}
+	return append(many,
+		load{name: "put, 128 clients", workload: workload("put"), clients: 128, shared: true},
+		load{name: "get, 128 clients", workload: workload("get"), clients: 128, shared: true})
 }
 
-// scale measures clusters of equally small machines: processes that may each use the same share of
-// a core. The largest cluster leaves half of the processors to the clients. etcd is measured with
-// three machines only, because it does not divide its data between machines.
-//
-// It also measures what many shards cost on three machines without a limit.
-func scale(ctx context.Context, o options) (table, chart string, err error) {
-	share := float64(runtime.NumCPU()) / 2 / machinesMax
-	small, whole := newResults(scaleLoads), newResults(scaleLoads[:2])
-	trials := []trial{{etcd(scaleEtcd, o.etcdNew, false), share, small}}
-	add := func(c cluster, share float64, res *results) {
-		s := quorate(o.quorate, c.machines, c.shards, "--setting", "split_load=0")
-		s.name = c.String()
-		trials = append(trials, trial{s, share, res})
+// machineShare is the share of a core that a small machine has. The largest cluster leaves half of
+// the processors to the clients.
+func machineShare() float64 { return float64(runtime.NumCPU()) / 2 / machinesMax }
+
+// scaleSuite measures clusters of equally small machines: processes that may each use the same share
+// of a core. etcd is measured with three machines only, because it does not divide its data between
+// machines.
+func scaleSuite(o options) suite {
+	s := suite{name: "scale", file: "scale.md", loads: scaleLoads(o), share: machineShare(), tables: scaleTables, chartFile: "scale.svg", chart: scaleChart}
+	s.systems = []system{etcd(o, scaleEtcd, 1)}
+	clusters := []cluster{{3, 9}, {3, 36}, {12, 36}}
+	if !o.quick {
+		clusters = []cluster{{3, 9}, {6, 18}, {3, 36}, {6, 36}, {12, 36}}
 	}
-	few, many := cluster{3, 9}, cluster{3, 36}
-	for _, c := range []cluster{few, {6, 18}, {12, 36}, many, {6, 36}} {
-		add(c, share, small)
+	for _, c := range clusters {
+		spec := quorateSpec{name: c.String(), machines: c.machines, shards: c.shards, args: []string{"--setting", "split_load=0"}}
+		s.systems = append(s.systems, spec.system(o))
 	}
-	add(few, 0, whole)
-	add(many, 0, whole)
-	if err := measureAll(ctx, o, trials); err != nil {
-		return "", "", err
+	return s
+}
+
+// keyspacesSuite measures four programs that use etcd's API: each with a keyspace on twelve small
+// machines, and all with one etcd on three.
+func keyspacesSuite(o options) suite {
+	const programs = 4
+	spec := quorateSpec{name: "Quorate, 12 machines, 4 keyspaces", machines: machinesMax, shards: 1, keyspaces: programs}
+	return suite{
+		name: "keyspaces", file: "scale.md", loads: scaleLoads(o), share: machineShare(), tables: scaleTables,
+		systems: []system{etcd(o, scaleEtcd, programs), spec.system(o)},
 	}
+}
+
+func scaleTables(res *results, o options) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s. Each machine is a process that may use %.1f %% of a core. In brackets: ratio to etcd.\n\n", o.conditions(), share*100)
-	small.table(&b, "operations per second", func(f figure) float64 { return f.opsPerSecond }, scaleEtcd, "%.0f")
-	small.table(&b, "p50, milliseconds", func(f figure) float64 { return f.p50 / 1000 }, scaleEtcd, "%.0f")
-	small.table(&b, "cores that the servers used", func(f figure) float64 { return f.cores }, "", "%.2f")
-	small.table(&b, "failed operations", func(f figure) float64 { return float64(f.failed) }, "", "%.0f")
-	b.WriteString("Three machines without a limit. In brackets: ratio to 9 shards.\n\n")
-	whole.table(&b, "operations per second", func(f figure) float64 { return f.opsPerSecond }, few.String(), "%.0f")
-	return b.String(), scaleChart(small), nil
+	fmt.Fprintf(&b, "%s. Each machine is a process that may use %.1f %% of a core. In brackets: ratio to etcd.\n\n%s", o.conditions(), machineShare()*100, res.disturbance())
+	res.table(&b, "operations per second", func(f figure) float64 { return f.opsPerSecond }, scaleEtcd, "%.0f")
+	res.table(&b, "p50, milliseconds", func(f figure) float64 { return f.p50 / 1000 }, scaleEtcd, "%.0f")
+	res.table(&b, "cores that the servers used", func(f figure) float64 { return f.cores }, "", "%.2f")
+	res.failures(&b)
+	return b.String()
 }
 
 // scaleChart draws the rates against the number of machines, with the best number of clients for
@@ -108,6 +121,9 @@ func scaleChart(res *results) string {
 			var points []string
 			for _, c := range line.clusters {
 				rate := best(c.String())
+				if rate == 0 { // not measured
+					continue
+				}
 				point(c.machines, rate, chartColours[i])
 				if i == 0 {
 					text(x(c.machines), y(rate)-8, "middle", "%.0f", rate)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,7 +18,6 @@ import (
 
 	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/internal/bench"
-	"github.com/quorate-db/quorate/internal/bench/quoratedriver"
 	"github.com/quorate-db/quorate/internal/localcluster"
 	"github.com/quorate-db/quorate/test/harness"
 )
@@ -30,6 +31,7 @@ const (
 // system is one database under test.
 type system struct {
 	name  string
+	loads string // a regular expression for the loads that it gets; empty = all
 	start func(ctx context.Context, dir string) (*running, error)
 }
 
@@ -56,43 +58,67 @@ type benchDriver interface {
 
 // running is a system's processes and a way in.
 type running struct {
-	driver benchDriver
-	pids   []int
-	stop   func() error
+	// connect returns a driver. If shared is set, all its sessions use one client.
+	connect func(shared bool) (watchDriver, error)
+	pids    []int
+	stop    func() error
 }
 
-// quorate returns Quorate with a number of nodes, and of shards at first. They split under
-// load, as by default.
-func quorate(binary string, size, shards int, args ...string) system {
-	name := "quorate"
-	if shards > 1 {
-		name = fmt.Sprintf("quorate, %d shards", shards)
+// quorateSpec describes a cluster of Quorate.
+type quorateSpec struct {
+	name      string
+	binary    string // empty: that of the options
+	machines  int
+	shards    int // at first; they split and merge as by default
+	keyspaces int // if there are any, clientv3 uses their etcd ports
+	args      []string
+}
+
+// quorate returns three nodes of Quorate with a number of shards.
+func quorate(o options, shards int, args ...string) system {
+	return quorateSpec{name: withShards("quorate", shards), machines: nodes, shards: shards, args: args}.system(o)
+}
+
+func withShards(name string, shards int) string {
+	if shards == 1 {
+		return name
 	}
-	return system{name, func(ctx context.Context, dir string) (*running, error) {
-		ports, err := freePorts(2 * size)
+	return fmt.Sprintf("%s, %d shards", name, shards)
+}
+
+func (q quorateSpec) system(o options) system {
+	return system{name: q.name, start: func(ctx context.Context, dir string) (*running, error) {
+		base, err := freePorts(o.port, (2+q.keyspaces)*q.machines)
 		if err != nil {
 			return nil, err
 		}
+		args := q.args
+		if o.profiles != "" {
+			folder := filepath.Join(o.profiles, strings.NewReplacer(",", "", " ", "-").Replace(q.name))
+			if err := os.MkdirAll(folder, 0o755); err != nil {
+				return nil, err
+			}
+			args = append(slices.Clone(args), "--cpu-profile-dir", folder)
+		}
+		ports := keyspacePorts{first: base + 2*q.machines, machines: q.machines, keyspaces: q.keyspaces}
 		c := localcluster.New(localcluster.Options{
-			Binary: binary, Nodes: size, HTTPPort: ports, PeerPort: ports + size, DataDir: dir,
-			Shards: shards, ReplicationFactor: nodes, ExtraArgs: args,
+			Binary: cmp.Or(q.binary, o.quorate), Nodes: q.machines, HTTPPort: base, PeerPort: base + q.machines, DataDir: dir,
+			Shards: q.shards, ReplicationFactor: nodes, ExtraArgs: args, NodeArgs: ports.flags,
 		})
-		stop := func() error {
+		r := &running{stop: func() error {
 			ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 			defer cancel()
 			return c.StopAll(ctx)
+		}}
+		r.connect = func(shared bool) (watchDriver, error) { return newQuorateDriver(c.Endpoints(), shared) }
+		if err = startQuorate(ctx, c); err == nil && q.keyspaces > 0 {
+			err = ports.create(ctx, c)
+			r.connect = ports.connect
 		}
-		if err := startQuorate(ctx, c); err != nil {
-			return nil, fmt.Errorf("%w (stopping: %v)", err, stop())
-		}
-		d, err := quoratedriver.New(quoratedriver.Options{
-			Endpoints: c.Endpoints(), Timeout: 10 * time.Second, Clients: bench.ClientsMax,
-		})
 		if err != nil {
-			return nil, fmt.Errorf("%w (stopping: %v)", err, stop())
+			return nil, errors.Join(err, r.stop())
 		}
-		r := &running{driver: quorateWatcher{d, c.Endpoints()}, stop: func() error { return firstError(d.Close(), stop()) }}
-		for i := 1; i <= size; i++ {
+		for i := 1; i <= q.machines; i++ {
 			r.pids = append(r.pids, c.PID(i))
 		}
 		return r, nil
@@ -106,6 +132,10 @@ func startQuorate(ctx context.Context, c *localcluster.Cluster) error {
 	if err := c.StartAll(); err != nil {
 		return err
 	}
+	return awaitEven(ctx, c)
+}
+
+func awaitEven(ctx context.Context, c *localcluster.Cluster) error {
 	return c.Poll(ctx, 100*time.Millisecond, func(ctx context.Context) error {
 		shares, err := harness.SharesOf(ctx, client.Config{Endpoints: c.Endpoints()}, nodes)
 		if err != nil {
@@ -115,10 +145,10 @@ func startQuorate(ctx context.Context, c *localcluster.Cluster) error {
 	})
 }
 
-// etcd returns etcd from a binary. share sets whether all sessions use one client.
-func etcd(name, binary string, share bool) system {
-	return system{name, func(ctx context.Context, dir string) (*running, error) {
-		base, err := freePorts(2 * nodes)
+// etcd returns three members of etcd. Its keys are divided among so many groups of clients.
+func etcd(o options, name string, groups int) system {
+	return system{name: name, start: func(ctx context.Context, dir string) (*running, error) {
+		base, err := freePorts(o.port, 2*nodes)
 		if err != nil {
 			return nil, err
 		}
@@ -133,7 +163,7 @@ func etcd(name, binary string, share bool) system {
 			url := fmt.Sprintf("http://127.0.0.1:%d", base+i)
 			endpoints = append(endpoints, url)
 			peer := fmt.Sprintf("http://127.0.0.1:%d", base+nodes+i)
-			cmd := exec.Command(binary, "--name", "n"+strconv.Itoa(i), "--data-dir", filepath.Join(dir, "n"+strconv.Itoa(i)),
+			cmd := exec.Command(o.etcd, "--name", "n"+strconv.Itoa(i), "--data-dir", filepath.Join(dir, "n"+strconv.Itoa(i)),
 				"--listen-client-urls", url, "--advertise-client-urls", url,
 				"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 				"--initial-cluster", strings.Join(peers, ","), "--initial-cluster-state", "new")
@@ -152,11 +182,9 @@ func etcd(name, binary string, share bool) system {
 		if err := awaitEtcdLeader(ctx, endpoints); err != nil {
 			return nil, fmt.Errorf("%w (stopping: %v)", err, stop())
 		}
-		d, err := newEtcdDriver(endpoints, share)
-		if err != nil {
-			return nil, fmt.Errorf("%w (stopping: %v)", err, stop())
-		}
-		r := &running{driver: d, stop: func() error { return firstError(d.Close(), stop()) }}
+		r := &running{stop: stop, connect: func(shared bool) (watchDriver, error) {
+			return newEtcdDriver(slices.Repeat([][]string{endpoints}, groups), shared)
+		}}
 		for _, cmd := range cmds {
 			r.pids = append(r.pids, cmd.Process.Pid)
 		}
@@ -195,17 +223,10 @@ func awaitEtcdLeader(ctx context.Context, endpoints []string) error {
 // stopAll ends processes that this program started.
 func stopAll(cmds []*exec.Cmd) error {
 	for _, cmd := range cmds {
-		_ = cmd.Process.Signal(os.Interrupt)
+		_ = cmd.Process.Kill() // their data is discarded, and an orderly end takes seconds
+		_ = cmd.Wait()         // reports the signal
 	}
-	var first error
-	for _, cmd := range cmds {
-		timer := time.AfterFunc(stopTimeout, func() { _ = cmd.Process.Kill() })
-		_ = cmd.Wait() // ends by a signal, which Wait reports as an error
-		if !timer.Stop() {
-			first = firstError(first, fmt.Errorf("pid %d had to be killed", cmd.Process.Pid))
-		}
-	}
-	return first
+	return nil
 }
 
 func firstError(errs ...error) error {
@@ -217,9 +238,9 @@ func firstError(errs ...error) error {
 	return nil
 }
 
-// freePorts finds n consecutive unused ports on loopback.
-func freePorts(n int) (int, error) {
-	for base := 21000; base < 30000; base += n {
+// freePorts finds n consecutive unused ports on loopback, from a given one on.
+func freePorts(from, n int) (int, error) {
+	for base := from; base < from+9000; base += n {
 		free := true
 		for p := base; p < base+n && free; p++ {
 			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(p)))

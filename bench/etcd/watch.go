@@ -20,7 +20,8 @@ import (
 type watchDriver interface {
 	benchDriver
 	// watch calls seen with the time of each put, which is its value, until ctx ends. It calls ready
-	// when the watch has begun. Each call uses its own connection.
+	// when the watch has begun. Each call uses its own connection, unless the driver
+	// shares one.
 	watch(ctx context.Context, id int, ready func(), seen func(value []byte)) error
 }
 
@@ -46,7 +47,7 @@ func measureWatches(ctx context.Context, o options) error {
 	figures := map[string][]watchFigure{}
 	var names []string
 	for round := range o.rounds {
-		for _, s := range []system{quorate(o.quorate, nodes, 1), quorate(o.quorate, nodes, 8), etcd("etcd 3.7", o.etcdNew, false)} {
+		for _, s := range []system{quorate(o, 1), quorate(o, 8), etcd(o, etcdName, 1)} {
 			if !matches(s.name, o.only) {
 				continue
 			}
@@ -85,16 +86,24 @@ func measureWatches(ctx context.Context, o options) error {
 // measureWatch measures one load with watches and without.
 func measureWatch(ctx context.Context, s system, l watchLoad, duration time.Duration) (f watchFigure, err error) {
 	err = s.run(ctx, func(r *running) (err error) {
-		f, err = measurePuts(ctx, r.driver.(watchDriver), l, duration)
+		d, err := r.connect(false)
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, d.Close()) }()
+		without, err := putFor(ctx, d, l, duration, nil)
+		if err != nil {
+			return err
+		}
+		f, err = measurePuts(ctx, d, l, duration)
+		f.putsWithout = without
 		return err
 	})
 	return f, err
 }
 
+// measurePuts measures one load with watches.
 func measurePuts(ctx context.Context, d watchDriver, l watchLoad, duration time.Duration) (f watchFigure, err error) {
-	if f.putsWithout, err = putFor(ctx, d, l, duration, nil); err != nil {
-		return f, err
-	}
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var acked sync.Map // when a put was answered, by value
@@ -168,14 +177,8 @@ func putFor(ctx context.Context, d bench.Driver, l watchLoad, duration time.Dura
 	return float64(puts.Load()) / time.Since(start).Seconds(), errors.Join(errs...)
 }
 
-// quorateWatcher adds watches to the driver of the load generator.
-type quorateWatcher struct {
-	benchDriver
-	endpoints []string
-}
-
-func (q quorateWatcher) watch(ctx context.Context, id int, ready func(), seen func([]byte)) error {
-	c, err := client.New(client.Config{Endpoints: []string{q.endpoints[id%len(q.endpoints)]}})
+func (q *quorateDriver) watch(ctx context.Context, id int, ready func(), seen func([]byte)) error {
+	c, err := client.New(client.Config{Endpoints: []string{q.options.Endpoints[id%len(q.options.Endpoints)]}, EndpointsOnly: true})
 	if err != nil {
 		return err
 	}
@@ -192,11 +195,16 @@ func (q quorateWatcher) watch(ctx context.Context, id int, ready func(), seen fu
 }
 
 func (d *etcdDriver) watch(ctx context.Context, id int, ready func(), seen func([]byte)) error {
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{d.endpoints[id%len(d.endpoints)]}, DialTimeout: 5 * time.Second})
-	if err != nil {
-		return err
+	var c *clientv3.Client
+	if endpoints := d.groups[0]; d.shared != nil {
+		c = d.shared[0]
+	} else {
+		var err error
+		if c, err = clientv3.New(clientv3.Config{Endpoints: []string{endpoints[id%len(endpoints)]}, DialTimeout: 5 * time.Second}); err != nil {
+			return err
+		}
+		defer c.Close()
 	}
-	defer c.Close()
 	for answer := range c.Watch(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithCreatedNotify()) {
 		if err := answer.Err(); err != nil {
 			return err
