@@ -18,7 +18,6 @@
 
 x-node: &node
   image: ${QUORATE_IMAGE:-quorate:local}
-  build: .
   restart: unless-stopped
   stop_grace_period: 20s
   networks: [cluster]
@@ -43,7 +42,8 @@ x-env: &env
   QUORATE_LOG_FORMAT: json
 
 services:
-  # Creates the cluster secret if it does not exist, and exits.
+  # Creates the cluster secret if it does not exist, and exits. All nodes depend on this service, so it alone builds
+  # the image: builds of one tag by several services collide.
   secret:
     image: ${QUORATE_IMAGE:-quorate:local}
     build: .
@@ -135,7 +135,6 @@ services:
   # Creates a token for Prometheus, which can read metrics but no keys, if it does not exist, and exits.
   prometheus-token:
     image: ${QUORATE_IMAGE:-quorate:local}
-    build: .
     container_name: ${QUORATE_PREFIX:-quorate}-prometheus-token
     profiles: [observability]
     command:

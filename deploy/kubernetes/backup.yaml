@@ -29,6 +29,7 @@ spec:
           labels: {quorate-client: "true"}
         spec:
           restartPolicy: Never
+          enableServiceLinks: false
           securityContext:
             runAsNonRoot: true
             runAsUser: 65532

@@ -7,9 +7,11 @@
 #
 # Traffic between the nodes is encrypted with the cluster secret. Clients need a token. One pod creates the root token
 # and keeps it in its volume, where commands in that pod find it; the last line above uses it to create one for you.
-# Tokens are sent over plain HTTP unless you add QUORATE_TLS. The NetworkPolicy admits only pods with the label
-# quorate-client: "true", if the cluster's network enforces policies. Prometheus needs a token to scrape the pods:
-# quorate token create --role reader --deny --name prometheus.
+# Tokens are sent over plain HTTP unless you add QUORATE_TLS. If the cluster's network enforces policies, the
+# NetworkPolicy admits only pods and namespaces with the label quorate-client: "true", and the namespace monitoring.
+# Prometheus needs a token to scrape the pods: quorate token create --role reader --deny --name prometheus.
+#
+# It needs Kubernetes 1.30 and at least three machines. No machine gets two replicas of a shard.
 #
 # Before use, set the image, the size of the volumes and the resources. If you change replicas, change QUORATE_EXPECT
 # and QUORATE_JOIN too (they only matter for the first start).
@@ -64,6 +66,11 @@ spec:
     - from:
         - podSelector:
             matchLabels: {quorate-client: "true"}
+        - namespaceSelector:
+            matchLabels: {quorate-client: "true"}
+        # Prometheus. Change the name if yours runs in another namespace.
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: monitoring}
       ports:
         - {port: 7001}
 ---
@@ -89,16 +96,22 @@ spec:
     spec:
       # Longer than QUORATE_SHUTDOWN_WAIT, in which the node transfers its leaders.
       terminationGracePeriodSeconds: 30
+      # The variables of the service quorate would begin with QUORATE_, as settings do.
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
+        # Pods wait until there are three machines, so that no machine runs most of them.
         - maxSkew: 1
+          minDomains: 3
           topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {app: quorate}
       containers:
@@ -109,6 +122,10 @@ spec:
             - name: QUORATE_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            # Replicas are spread over zones, so pods on one machine do not share a shard.
+            - name: QUORATE_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: spec.nodeName}
             - {name: QUORATE_DATA_DIR, value: /data}
             - {name: QUORATE_HTTP_LISTEN, value: "0.0.0.0:7001"}
             - {name: QUORATE_HTTP_ADVERTISE, value: "$(QUORATE_NAME).quorate-nodes:7001"}
@@ -118,9 +135,7 @@ spec:
               value: "quorate-0.quorate-nodes:7101,quorate-1.quorate-nodes:7101,quorate-2.quorate-nodes:7101,quorate-3.quorate-nodes:7101,quorate-4.quorate-nodes:7101"
             - {name: QUORATE_EXPECT, value: "5"}
             - {name: QUORATE_SHARDS, value: "8"}
-            - name: QUORATE_CLUSTER_SECRET
-              valueFrom:
-                secretKeyRef: {name: quorate, key: cluster-secret}
+            - {name: QUORATE_CLUSTER_SECRET_FILE, value: /secret/cluster-secret}
             - {name: QUORATE_AUTH, value: "true"}
             - {name: QUORATE_ROOT_TOKEN_FILE, value: /data/root.token}
             - {name: QUORATE_TOKEN_FILE, value: /data/root.token}
@@ -151,6 +166,11 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: secret, mountPath: /secret, readOnly: true}
+      volumes:
+        # As a file, the secret can be replaced while the nodes run.
+        - name: secret
+          secret: {secretName: quorate, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

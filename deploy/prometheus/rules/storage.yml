@@ -28,6 +28,14 @@ groups:
           description: "A node whose disk is full refuses writes. Use a larger disk, or delete data and wait until its old versions expire."
           command: quorate nodes
 
+      - alert: QuorateDiskFull
+        expr: quorate_disk_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes that add data"
+          description: "Its disk is full. Delete keys and wait for the history to end, add a node, or enlarge the disk."
+          command: quorate nodes --disks
+
       - alert: QuorateStoreErrors
         expr: increase(quorate_store_background_errors_total[10m]) > 0
         labels: {severity: critical}

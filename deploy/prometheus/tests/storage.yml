@@ -74,6 +74,25 @@ tests:
               description: "A node whose disk is full refuses writes. Use a larger disk, or delete data and wait until its old versions expire."
               command: "quorate nodes"
 
+  # One node refuses writes from the second minute on.
+  - name: QuorateDiskFull
+    interval: 10s
+    input_series:
+      - {series: 'quorate_disk_full{instance="node1:7001"}', values: '0x30'}
+      - {series: 'quorate_disk_full{instance="node2:7001"}', values: '0x11 1x20'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QuorateDiskFull
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuorateDiskFull
+        exp_alerts:
+          - exp_labels: {severity: "critical", instance: "node2:7001"}
+            exp_annotations:
+              summary: "node2:7001 refuses writes that add data"
+              description: "Its disk is full. Delete keys and wait for the history to end, add a node, or enlarge the disk."
+              command: "quorate nodes --disks"
+
   # A flush that fails is told at once.
   - name: QuorateStoreErrors
     interval: 10s
