@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
 )
@@ -38,6 +39,10 @@ func (c *Control) serve(ctx context.Context, req *metapb.ControlRequest) (*metap
 		return &metapb.ControlAnswer{Remains: left}, err
 	case methodCreateToken, methodRevokeToken:
 		return c.serveTokens(ctx, req)
+	case methodSplit, methodMerge, methodMove:
+		if err := checkReported(in.State, req); err != nil {
+			return nil, err
+		}
 	}
 	command, err := controlCommand(&in, req)
 	if err != nil {
@@ -48,6 +53,21 @@ func (c *Control) serve(ctx context.Context, req *metapb.ControlRequest) (*metap
 		return nil, err
 	}
 	return &metapb.ControlAnswer{Operation: result.Operation, Config: result.Config}, nil
+}
+
+// checkReported defers a request about a new shard until its leader has reported. The shard serves
+// requests a moment before that, so the refusal is one that [Control.admin] retries.
+func checkReported(state *meta.State, req *metapb.ControlRequest) error {
+	shards := []kv.ShardID{kv.ShardID(req.Shard)}
+	if right, err := state.RightOf(shards[0]); err == nil && req.Method == methodMerge {
+		shards = append(shards, right)
+	}
+	for _, shard := range shards {
+		if h := state.Shard(shard); h != nil && h.State == metapb.ShardState_SHARD_CREATING {
+			return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "shard %s has not come up yet", shard)
+		}
+	}
+	return nil
 }
 
 // controlCommand returns the command for a request. It checks what only the meta leader knows,

@@ -52,6 +52,33 @@ func TestALaterNodeJoins(t *testing.T) {
 	}
 }
 
+// New shards serve before their leaders have reported. A script that waits for a ready cluster and
+// then reshapes it must not be refused.
+func TestOrdersRightAfterFounding(t *testing.T) {
+	for name, order := range map[string]func(context.Context, *Control) (kv.Operation, error){
+		"split": func(ctx context.Context, c *Control) (kv.Operation, error) {
+			return c.Split(ctx, kv.FirstDataShard, nil)
+		},
+		"merge": func(ctx context.Context, c *Control) (kv.Operation, error) { return c.Merge(ctx, kv.FirstDataShard) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, w *world) {
+				for id := range kv.NodeID(3) {
+					w.start(id+1, addresses(1, 2, 3), 3, nil)
+				}
+				node := w.nodes[2]
+				eventually(t, 20*time.Second, "assigned", func() bool { return len(node.machine.State().Shards()) > 0 })
+				if state := node.machine.State().Shard(kv.FirstDataShard).State; state != metapb.ShardState_SHARD_CREATING {
+					t.Fatalf("the shard is %s already, so the test proves nothing", state)
+				}
+				if _, err := order(t.Context(), node.control); err != nil {
+					t.Fatal(err)
+				}
+			})
+		})
+	}
+}
+
 // A machine whose disk was lost is a new node. Started again as before, it takes the place of the
 // node that it was.
 func TestAWipedNodeIsReplacedInOneStep(t *testing.T) {
