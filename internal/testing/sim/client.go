@@ -30,7 +30,7 @@ func newClient(c *Cluster, h *history, id int) *client {
 
 // run sends requests until there were enough, or stop is closed.
 func (cl *client) run(stop <-chan struct{}) {
-	for cl.h.asked() < cl.c.config.Ops {
+	for cl.h.asked() < cl.c.config.Ops && cl.c.watch.whole() {
 		select {
 		case <-stop:
 			return

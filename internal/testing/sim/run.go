@@ -51,13 +51,15 @@ func Run(config Config) *Result {
 		c.watch.violation("C7: the cluster is not founded: %v", err)
 	} else {
 		c.load(h)
-		c.finish(h)
+		if c.watch.whole() { // otherwise it may never come to rest
+			c.finish(h)
+		}
 	}
 	c.Close()
 	return c.result(h)
 }
 
-// load runs clients and nemeses until there were enough requests.
+// load runs clients and nemeses until there were enough requests, or a violation.
 func (c *Cluster) load(h *history) {
 	stop := make(chan struct{})
 	var clients, others sync.WaitGroup

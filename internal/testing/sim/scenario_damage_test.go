@@ -92,10 +92,13 @@ func (s *stage) spoilStopped(n *Node, at float64) {
 
 // makeLeader returns when a node leads the only shard.
 func (s *stage) makeLeader(n *Node) {
-	for leader, _ := s.leader(); leader != n; leader, _ = s.leader() {
-		s.replica(n).Stand()
-		time.Sleep(time.Second)
-	}
+	s.until(n.name+" to lead", time.Second, func() bool {
+		leader, _ := s.leader()
+		if leader != n {
+			s.replica(n).Stand()
+		}
+		return leader == n
+	})
 }
 
 // checkNow runs a check of all nodes, and returns what it found and what it skipped.

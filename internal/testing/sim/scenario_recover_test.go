@@ -37,9 +37,7 @@ func recoverFromMinority(s *stage, lose func(*Node)) {
 		}
 	}
 	s.put(leader, "kept")
-	for s.replica(left).Status().LastIndex < s.replica(leader).Status().LastIndex {
-		time.Sleep(time.Millisecond)
-	}
+	s.awaitLog(left, leader)
 	s.net.Isolate(left.ID(), true)
 	gone := s.put(leader, "gone")
 	s.net.SetAll(s.calm())

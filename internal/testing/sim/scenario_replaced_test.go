@@ -34,9 +34,7 @@ func readAtReplacedLeader(s *stage) {
 	if err := s.write(old, "before", time.Minute); err != nil {
 		s.watch.violation("write: %v", err)
 	}
-	for s.replica(others[0]).Status().LastIndex < s.replica(old).Status().LastIndex {
-		time.Sleep(10 * time.Millisecond)
-	}
+	s.awaitLog(others[0], old)
 	term := s.replica(old).Status().Term
 	s.net.Isolate(old.ID(), true)
 	if s.stand(others[0], term+1) && s.write(others[0], "after", time.Minute) == nil {

@@ -53,10 +53,10 @@ func retiredVotes(s *stage) {
 		}
 	}
 	s.note("%s is at term %d, the others at %d", behind.name, s.replica(behind).Status().Term, term)
-	for s.replica(leader).Status().Term <= term {
+	s.until("a new term", 50*time.Millisecond, func() bool {
 		s.replica(spare).Stand()
-		time.Sleep(50 * time.Millisecond)
-	}
+		return s.replica(leader).Status().Term > term
+	})
 	time.Sleep(2 * time.Second)
 }
 

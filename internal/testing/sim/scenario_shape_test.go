@@ -190,14 +190,21 @@ func mergeCutOff(s *stage) {
 		s.watch.violation("the merge: %v", err)
 		return
 	}
-	for s.state().Merge(onlyShard).GetStage() == metapb.MergeStage_MERGE_ALIGNING {
-		time.Sleep(time.Millisecond)
-	}
+	s.until("aligned replicas", time.Millisecond, func() bool {
+		return s.state().Merge(onlyShard).GetStage() != metapb.MergeStage_MERGE_ALIGNING
+	})
 	s.net.Isolate(behind.ID(), true)
 	s.note("%s is cut off, operation %d", behind.name, op.ID)
 	time.Sleep(3 * time.Second)
 	s.net.SetAll(s.calm())
 	s.fill(20)
+}
+
+// awaitFrozen waits until the merge of the first shard has frozen its neighbour.
+func (s *stage) awaitFrozen() {
+	s.until("a frozen shard", 100*time.Microsecond, func() bool {
+		return s.state().Merge(onlyShard).GetStage() == metapb.MergeStage_MERGE_FROZEN
+	})
 }
 
 // mergeOnFullDisk: a node cannot write a merge to disk, and restarts when the absorbed shard exists
@@ -213,9 +220,7 @@ func mergeOnFullDisk(s *stage) {
 	}
 	var merged sync.WaitGroup
 	merged.Go(func() { s.merge(onlyShard) })
-	for s.state().Merge(onlyShard).GetStage() != metapb.MergeStage_MERGE_FROZEN {
-		time.Sleep(100 * time.Microsecond)
-	}
+	s.awaitFrozen()
 	slow.NoRoom(false, false)
 	merged.Wait()
 	time.Sleep(10 * time.Second)
@@ -241,14 +246,10 @@ func mergeBySnapshot(s *stage) {
 	}
 	var merged sync.WaitGroup
 	merged.Go(func() { s.merge(onlyShard) })
-	for s.state().Merge(onlyShard).GetStage() != metapb.MergeStage_MERGE_FROZEN {
-		time.Sleep(100 * time.Microsecond)
-	}
+	s.awaitFrozen()
 	right := s.state().Merge(onlyShard).GetRight()
 	for _, r := range slow.server().Host().Replicas() {
-		for r.ID().Shard == kv.ShardID(right) && frozenAt(r) == 0 {
-			time.Sleep(100 * time.Microsecond)
-		}
+		s.until("a frozen replica", 100*time.Microsecond, func() bool { return r.ID().Shard != kv.ShardID(right) || frozenAt(r) != 0 })
 	}
 	s.net.SetFilter(func(_, to kv.NodeID, m peer.Method, req []byte) bool {
 		return to != slow.ID() || m != peer.MethodAppendEntries || !isOf(req, onlyShard)

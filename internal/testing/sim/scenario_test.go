@@ -52,7 +52,7 @@ func playIn(t *testing.T, s scenario) []string {
 			c.watch.violation("C7: the cluster is not founded: %v", err)
 		} else {
 			s.play(&stage{c, h})
-			if len(c.watch.broken()) == 0 { // otherwise it may never come to rest
+			if c.watch.whole() { // otherwise it may never come to rest
 				c.finish(h)
 			}
 		}
@@ -90,6 +90,24 @@ func (s *stage) replica(n *Node) *raftnode.Replica {
 		panic("no replica on " + n.name)
 	}
 	return r
+}
+
+// until waits for a condition. If it does not come true, the scenario goes on with a violation.
+func (s *stage) until(what string, every time.Duration, done func() bool) {
+	err := s.await(time.Minute, every, func() string {
+		if done() {
+			return ""
+		}
+		return "waiting for " + what
+	})
+	s.expect(err)
+}
+
+// awaitLog waits until a node's log is as long as another's.
+func (s *stage) awaitLog(n, other *Node) {
+	s.until("the log of "+n.name, time.Millisecond, func() bool {
+		return s.replica(n).Status().LastIndex >= s.replica(other).Status().LastIndex
+	})
 }
 
 // leader waits for a leader and returns it with the other nodes.
@@ -288,14 +306,10 @@ func requestOverInstall(s *stage) {
 	}
 	s.net.SetAll(s.calm())
 	leader, _ := s.leader()
-	for s.replica(late).Status().AppliedIndex < s.replica(leader).Status().AppliedIndex {
-		time.Sleep(50 * time.Millisecond)
-	}
-	for leader != late {
-		s.replica(late).Stand()
-		time.Sleep(time.Second)
-		leader, _ = s.leader()
-	}
+	s.until("the late replica", 50*time.Millisecond, func() bool {
+		return s.replica(late).Status().AppliedIndex >= s.replica(leader).Status().AppliedIndex
+	})
+	s.makeLeader(late)
 	again, err := add(late)
 	switch {
 	case err != nil || again.Result.Ops[0].Number != 1 || !again.Replayed:

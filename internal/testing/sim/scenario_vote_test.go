@@ -19,9 +19,7 @@ func votesTwice(s *stage) {
 	voter, others := s.leader()
 	first, second := others[0], others[1]
 	for _, n := range others { // a lagging candidate would not get the vote
-		for s.replica(n).Status().LastIndex < s.replica(voter).Status().LastIndex {
-			time.Sleep(10 * time.Millisecond)
-		}
+		s.awaitLog(n, voter)
 	}
 	term := s.replica(voter).Status().Term
 	s.net.SetFilter(func(from, to kv.NodeID, m peer.Method, req []byte) bool {

@@ -79,6 +79,13 @@ func (w *watch) violationLocked(format string, args ...any) {
 	}
 }
 
+// whole reports whether there was no violation so far.
+func (w *watch) whole() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.violations) == 0
+}
+
 // broken returns the violations so far.
 func (w *watch) broken() []string {
 	w.mu.Lock()
