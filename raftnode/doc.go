@@ -111,7 +111,7 @@
 //	    (Rule 25)
 //	R18 A replica in doubt may have forgotten entries and votes. It does not stand for election
 //	    until it has caught up with a leader, or knows that no voter's log is newer. It votes only
-//	    for a log as new as that of every other voter. (Rule 24)
+//	    for a log as new as that of every other voter that it or they know. (Rule 24)
 //
 // # Order of locks
 //

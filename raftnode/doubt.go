@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,8 +39,24 @@ func (h *Host) Doubt() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.doubt.calls.Add(1)
+	h.openDoubtLocked()
+}
+
+func (h *Host) openDoubtLocked() {
 	if !h.closing && !h.doubt.open.Swap(true) {
 		h.wg.Go(h.settleDoubts)
+	}
+}
+
+// doubtLateLocked decides about a replica that is created after the doubt has ended. One that starts
+// empty may have been here before, and have acknowledged entries.
+func (h *Host) doubtLateLocked(r *Replica, empty bool) {
+	switch calls := h.doubt.calls.Load(); {
+	case calls == 0 || h.doubt.open.Load():
+	case empty:
+		h.openDoubtLocked()
+	default:
+		r.doubt.settled.Store(calls)
 	}
 }
 
@@ -53,7 +68,7 @@ func (h *Host) settleDoubts() {
 		doubts := h.doubt.calls.Load()
 		var round sync.WaitGroup
 		for _, r := range h.Replicas() {
-			if r.inDoubt() && r.failure.Load() == nil {
+			if r.unsettled() {
 				last = time.Now()
 				round.Go(func() { r.settleDoubt(doubts) })
 			}
@@ -61,6 +76,9 @@ func (h *Host) settleDoubts() {
 		round.Wait()
 		h.mu.Lock()
 		over := time.Since(last) >= doubtLinger && h.doubt.calls.Load() == doubts
+		for _, r := range h.replicas {
+			over = over && !r.unsettled()
+		}
 		h.doubt.open.Store(!over)
 		h.mu.Unlock()
 		if over {
@@ -78,6 +96,8 @@ func (r *Replica) inDoubt() bool {
 	return r.host.doubt.open.Load() && r.doubt.settled.Load() < r.host.doubt.calls.Load()
 }
 
+func (r *Replica) unsettled() bool { return r.inDoubt() && r.failure.Load() == nil }
+
 // settleDoubt ends the doubt if the replica has everything that was acknowledged: it has caught up
 // with a leader, or no voter's log is newer than its own.
 func (r *Replica) settleDoubt(doubts uint64) {
@@ -89,25 +109,12 @@ func (r *Replica) settleDoubt(doubts uint64) {
 		}
 		return
 	}
-	var newest position
-	members := r.members()
-	for _, m := range members {
-		if !m.Voter || m.ID == r.id {
-			continue
-		}
-		resp, err := peer.Call(ctx, r.host.opts.Mesh, m.ID.Node, peer.MethodLogEnd, envelope{from: r.id, to: m.ID}.append(nil))
-		in := wireReader{rest: resp}
-		in.format()
-		end := position{in.uvarint(), in.uvarint()}
-		if err != nil || in.failed {
-			return
-		}
-		if newest.before(end) {
-			newest = end
-		}
-	}
-	if !slices.ContainsFunc(members, func(m kv.Member) bool { return m.ID == r.id }) {
+	if _, member := r.member(r.id); !member {
 		return // it does not know the voters yet
+	}
+	newest, err := r.newestLog(ctx)
+	if err != nil {
+		return
 	}
 	r.doubt.newest.Store(&newest)
 	if own, err := r.logEnd(); err == nil && !own.before(newest) {
@@ -115,8 +122,47 @@ func (r *Replica) settleDoubt(doubts uint64) {
 	}
 }
 
-// handleLogEnd answers from memory. The mark includes what a cut log has lost, but lacks the last
-// entries before a crash.
+// newestLog returns where the newest log of the other voters ends, if all of them answer. The replica
+// may have forgotten changes of the membership, so it also asks the voters that the others name.
+func (r *Replica) newestLog(ctx context.Context) (newest position, err error) {
+	asked := map[kv.ServerID]bool{r.id: true}
+	for voters := r.voterIDs(); len(voters) > 0; voters = voters[1:] {
+		to := voters[0]
+		if asked[to] {
+			continue
+		}
+		asked[to] = true
+		resp, err := peer.Call(ctx, r.host.opts.Mesh, to.Node, peer.MethodLogEnd, envelope{from: r.id, to: to}.append(nil))
+		if err != nil {
+			return newest, err
+		}
+		in := wireReader{rest: resp}
+		in.format()
+		if end := (position{in.uvarint(), in.uvarint()}); newest.before(end) {
+			newest = end
+		}
+		for len(in.rest) > 0 && !in.failed {
+			voters = append(voters, in.serverID())
+		}
+		if err := in.done("end of a log"); err != nil {
+			return newest, err
+		}
+	}
+	return newest, nil
+}
+
+// voterIDs returns the voters of the newest configuration.
+func (r *Replica) voterIDs() (ids []kv.ServerID) {
+	for _, m := range r.members() {
+		if m.Voter {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+// handleLogEnd answers from memory with the log's end and the voters. The mark includes what a cut log
+// has lost, but lacks the last entries before a crash.
 func (r *Replica) handleLogEnd(_ envelope, _ *wireReader, reply func([]byte, error)) error {
 	began := r.doubt.began.Load()
 	if began == nil {
@@ -128,7 +174,11 @@ func (r *Replica) handleLogEnd(_ envelope, _ *wireReader, reply func([]byte, err
 			end = at
 		}
 	}
-	reply(appendUvarint(appendUvarint([]byte{wireFormat}, end.term), end.index), nil)
+	resp := appendUvarint(appendUvarint([]byte{wireFormat}, end.term), end.index)
+	for _, id := range r.voterIDs() {
+		resp = appendServerID(resp, id)
+	}
+	reply(resp, nil)
 	return nil
 }
 

@@ -197,12 +197,14 @@ func (h *Host) openReplica(record Record) (*Replica, error) {
 
 // launch lets the supervisor of an opened replica start Raft.
 func (h *Host) launch(r *Replica) error {
+	empty := r.machine.Applied().Index == 0
 	h.mu.Lock()
 	if h.closing {
 		h.mu.Unlock()
 		return errors.Join(errHostClosing(h.opts.Node), r.store.close())
 	}
 	h.replicas[r.id.Shard] = r
+	h.doubtLateLocked(r, empty)
 	h.mu.Unlock()
 	go r.keep()
 	for range entriesInFlight {

@@ -28,6 +28,7 @@ func init() {
 		scenario{"disk-put-back-while-others-are-away", one, diskPutBack},
 		scenario{"disk-and-clock-put-back", one, diskAndClockPutBack},
 		scenario{"disk-put-back-before-a-replica-came", Config{Nodes: 4, Shards: 1, Groups: 1, ChangeEvery: time.Second}, replicaForgotten},
+		scenario{"disk-put-back-before-a-move", Config{Nodes: 4, Shards: 1, Groups: 1, ChangeEvery: time.Second}, diskPutBackBeforeMove},
 		scenario{"all-disks-put-back", one, allDisksPutBack},
 		scenario{"node-keeps-restarting", Config{Nodes: 4, Shards: 1, Groups: 1, ChangeEvery: time.Second}, keepsRestarting},
 	)
@@ -267,6 +268,33 @@ func diskAndClockPutBack(s *stage) {
 	n.Clock(-time.Hour)
 	s.expect(n.Start())
 	s.wantReported(s.nodes[1], "node-restored", 1)
+}
+
+// diskPutBackBeforeMove: the copy does not know the only other voter that has the newest writes. It must
+// wait for that one all the same.
+func diskPutBackBeforeMove(s *stage) {
+	s.expect(s.stopAutomaticMoves())
+	lagging, followers, others := s.roles(onlyShard)
+	restored, removed, added := followers[0], followers[1], others[0]
+	old := restored.CopyDisk()
+	time.Sleep(20 * time.Second)
+	removed.Crash(simnet.Killed, 100, nil)
+	s.expect(eventually(func(ctx context.Context) error {
+		_, err := lagging.server().Control().Move(ctx, onlyShard, removed.ID(), added.ID())
+		return err
+	}))
+	time.Sleep(20 * time.Second)
+	lagging.Crash(simnet.Killed, 100, nil)
+	time.Sleep(10 * time.Second)
+	s.putBulk(added)
+	added.Crash(simnet.Killed, 100, nil)
+	restored.PutBack(old)
+	for _, n := range []*Node{removed, lagging, restored} {
+		s.expect(n.Start())
+	}
+	time.Sleep(30 * time.Second)
+	s.expect(added.Start())
+	s.wantBulk(restored)
 }
 
 // replicaForgotten: a founding member of a shard leaves it and returns. Its disk is put back to the time

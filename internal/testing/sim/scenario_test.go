@@ -62,7 +62,11 @@ func playIn(t *testing.T, s scenario) []string {
 	if result == nil {
 		return []string{"the scenario did not come to its end"}
 	}
-	return result.Check()
+	wrong := result.Check()
+	if len(wrong) > 0 && len(result.Faults) > 0 { // random faults explain what went wrong
+		return []string{result.report(wrong, "go test -run TestScenarios/"+s.name+" ./internal/testing/sim")}
+	}
+	return wrong
 }
 
 func TestScenarios(t *testing.T) {
