@@ -126,11 +126,12 @@ func (n *nemesis) oldDisk() {
 	}
 	n.c.fault("old-disk", "%s", node.name)
 	node.spoiled.Store(true) // a replica is rebuilt if it is to absorb a neighbour that the copy has not frozen
+	copied, _ := runsOn(old) // outdated has read it
 	node.PutBack(old)
 	n.restart(node)
-	for n.pause(5*time.Second) && !node.isOut() {
-		if running := node.server(); running != nil && !running.Host().Doubting() {
-			return
+	for n.pause(time.Second) && !node.isOut() {
+		if now, err := runsOn(node.files()); err == nil && now.Since > copied.tick() && !now.Doubt {
+			return // it has learned that it is old, and has caught up
 		}
 	}
 }
@@ -139,7 +140,11 @@ func (n *nemesis) oldDisk() {
 type runs struct {
 	Runs  []struct{ Tick int64 }
 	Peers map[kv.NodeID]struct{ Tick int64 }
+	Since int64
+	Doubt bool
 }
+
+func (r *runs) tick() int64 { return r.Runs[len(r.Runs)-1].Tick }
 
 func runsOn(disk *vfs.MemFS) (r runs, err error) {
 	f, err := disk.Open("/var/data/runs.json")
@@ -158,6 +163,6 @@ func (c *Cluster) outdated(id kv.NodeID, disk *vfs.MemFS) bool {
 	}
 	return !slices.ContainsFunc(c.members(), func(other *Node) bool {
 		known, err := runsOn(other.files())
-		return other.ID() != id && (err != nil || known.Peers[id].Tick <= copied.Runs[len(copied.Runs)-1].Tick)
+		return other.ID() != id && (err != nil || known.Peers[id].Tick <= copied.tick())
 	})
 }

@@ -94,11 +94,11 @@ func keyspaceUnderFaults(s *stage) {
 		cl := &spaceClient{client: newClient(s.Cluster, s.h, 1000+i), space: h}
 		every(40*time.Millisecond, cl.once)
 	}
+	var shapers []*nemesis
 	for i, changes := range [][]fault{rangeChanges, replicaChanges, nodeChanges} {
-		n := &nemesis{c: s.Cluster, rng: s.rng(uint64(9500 + i)), faults: changes, every: 3 * time.Second}
-		all.Go(func() { n.run(stop) })
+		shapers = append(shapers, &nemesis{c: s.Cluster, rng: s.rng(uint64(9500 + i)), faults: changes, every: 3 * time.Second})
 	}
-	s.load(s.h)
+	s.load(s.h, shapers...)
 	close(stop)
 	all.Wait()
 	s.finish(s.h)

@@ -59,8 +59,9 @@ func Run(config Config) *Result {
 	return c.result(h)
 }
 
-// load runs clients and nemeses until there were enough requests, or a violation.
-func (c *Cluster) load(h *history) {
+// load runs clients and nemeses until there were enough requests, or a violation. All nemeses stop
+// together: one that stops no longer keeps the others from causing a second loss.
+func (c *Cluster) load(h *history, more ...*nemesis) {
 	stop := make(chan struct{})
 	var clients, others sync.WaitGroup
 	for i := range c.config.Clients {
@@ -72,7 +73,7 @@ func (c *Cluster) load(h *history) {
 		others.Go(func() { w.run(stop) })
 	}
 	others.Go(func() { c.sampleUntil(stop) })
-	for _, n := range nemeses(c) {
+	for _, n := range append(nemeses(c), more...) {
 		others.Go(func() { n.run(stop) })
 	}
 	done := make(chan struct{})
