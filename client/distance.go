@@ -11,6 +11,8 @@ const (
 	// distanceAgeMax is how long a measured round trip is used, and distanceRetry how long a failure.
 	distanceAgeMax = 30 * time.Second
 	distanceRetry  = time.Second
+	// distanceAgeMin is how soon a node that seems to have moved away is measured again.
+	distanceAgeMin = 50 * time.Millisecond
 	// distanceSamples is the number of requests in one measurement. The fastest counts.
 	distanceSamples = 3
 	// distanceTimeout bounds one of them. It is also the distance of a node that has not answered.
@@ -61,7 +63,7 @@ func (c *Client) measureSoon(e *endpoint, now time.Time) {
 // measure sends no token. Any response counts, also a refusal by a proxy.
 func (c *Client) measure(e *endpoint) {
 	req := request{method: http.MethodGet, target: "/livez", read: true, anonymous: true}
-	best := distanceTimeout
+	best, before := distanceTimeout, e.rtt()
 	for range distanceSamples {
 		began := time.Now()
 		_, err := c.transport.roundTrip(c.life, e, &req, schedule{start: began, deadline: began.Add(distanceTimeout), server: distanceTimeout})
@@ -85,6 +87,22 @@ func (c *Client) measure(e *endpoint) {
 	}
 	// A busy moment must not drive the client away: the distance grows by half of the difference.
 	e.distance.Store(int64(best+e.rtt()) / 2)
+	e.measureAt.Store(time.Now().Add(e.nextAge(before)).UnixNano())
+}
+
+// nextAge returns how long to use the distance that was just measured. A busy node seems far away, and
+// its share of the requests would go to the others. So a long round trip has to be confirmed: soon at
+// first, and then less and less often.
+func (e *endpoint) nextAge(before time.Duration) time.Duration {
+	age := min(max(2*time.Duration(e.age.Load()), distanceAgeMin), distanceAgeMax)
+	switch d := e.rtt(); {
+	case d <= nearSlack:
+		age = distanceAgeMax
+	case d > before+before/4:
+		age = distanceAgeMin
+	}
+	e.age.Store(int64(age))
+	return age
 }
 
 // background runs fn in a goroutine that Close waits for, unless the client is closed.

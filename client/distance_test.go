@@ -64,6 +64,42 @@ func TestNearestEndpoints(t *testing.T) {
 	})
 }
 
+// A node that was busy while it was measured gets its share again within a second.
+func TestBusyNodeDoesNotStayFar(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var busy atomic.Bool
+		var puts atomic.Int32
+		c, err := New(Config{Endpoints: []string{"a:1", "b:1"}, Transport: step(func(r *http.Request) (*http.Response, error) {
+			if time.Sleep(time.Millisecond); r.URL.Host == "b:1" && busy.Load() {
+				time.Sleep(90 * time.Millisecond)
+			} else if r.URL.Host == "b:1" && r.Method == http.MethodPut {
+				puts.Add(1)
+			}
+			return okPut(r)
+		})})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		putFor := func(d time.Duration) {
+			puts.Store(0)
+			for end := time.Now().Add(d); time.Now().Before(end); {
+				mustPut(t, c, "k")
+			}
+		}
+		for _, when := range []string{"at the first measurement", "at a later one"} {
+			busy.Store(true)
+			putFor(500 * time.Millisecond)
+			busy.Store(false)
+			putFor(time.Second)
+			if putFor(100 * time.Millisecond); puts.Load() != 50 {
+				t.Errorf("busy %s: it gets %d of 100 puts", when, puts.Load())
+			}
+			time.Sleep(distanceAgeMax)
+		}
+	})
+}
+
 // mapped is a cluster whose only shard is led by another node than the one that the client knows.
 type mapped struct {
 	c       *Client

@@ -34,6 +34,7 @@ type endpoint struct {
 
 	distance  atomic.Int64 // the round trip as a time.Duration; 0 = not known
 	measureAt atomic.Int64 // Unix nanoseconds from which it is measured again
+	age       atomic.Int64 // the time.Duration between the last measurement and the next
 
 	// Only for a learned endpoint that is verified:
 	own    *http.Transport // connects to the node is, and to no other server

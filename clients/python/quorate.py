@@ -493,6 +493,7 @@ class _Endpoint:
             raise ValueError(f"endpoint {url!r}: want http(s)://host:port")
         self.url, self.idle, self.aside_until = url, [], 0  # after a failure, others are preferred until then
         self.distance, self.calls, self.measured = 0.0, 0, (0, 0.0)  # the round trip or 0; by which process, until when
+        self.age = 0.0  # seconds between the last measurement and the next
         secure, plain = functools.partial(http.client.HTTPSConnection, context=tls), http.client.HTTPConnection
         self.new = functools.partial(secure if parts.scheme == "https" else plain, parts.hostname, parts.port)
 
@@ -507,7 +508,7 @@ class _Endpoint:
 
     def measure(self) -> None:
         """The fastest of three requests counts, whatever the answer. They carry no token."""
-        best = _FAR
+        best, before = _FAR, self.distance
         try:
             with contextlib.closing(self.new(timeout=_FAR)) as conn:
                 for _ in range(3):
@@ -518,6 +519,10 @@ class _Endpoint:
                     best = min(best, max(time.monotonic() - began, 1e-6))
                     self.distance = min(self.distance or best, best)
             self.distance = (self.distance + best) / 2  # a busy moment must not drive the client away
+            # A busy node seems far away, so a long round trip is confirmed: soon at first, then less often.
+            grown = self.distance > 1.25 * before
+            self.age = 30.0 if self.distance <= 0.01 else 0.05 if grown else min(max(2 * self.age, 0.05), 30.0)
+            self.measured = os.getpid(), time.monotonic() + self.age
         except (OSError, http.client.HTTPException) as e:
             if isinstance(e, ConnectionError) and self.distance == _FAR:
                 self.distance = 0.0  # it is down, which says nothing about distance

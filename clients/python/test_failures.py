@@ -6,6 +6,7 @@ import json
 import math
 import os
 import threading
+import time
 import unittest
 
 import quorate
@@ -91,6 +92,15 @@ class Test(unittest.TestCase):
                 db.put("k", "v")
             self.assertGreater(db._endpoints[1].distance, 0.04)
         self.assertEqual({probe.headers["Authorization"] for node in nodes for probe in node.probes}, {None})
+
+    def test_long_round_trip_is_confirmed_soon(self):
+        node = self.node(Node.answer)
+        node.probe = lambda request: (threading.Event().wait(0.02), request.answer())
+        with quorate.Client(node.url) as db:
+            endpoint = db._endpoints[0]
+            endpoint.measure()
+            self.assertLess(endpoint.measured[1], time.monotonic() + 1)
+            self.assertGreater(endpoint.age, 0)
 
     def test_renewal_is_repeated_within_the_ttl(self):
         renewed = threading.Event()
