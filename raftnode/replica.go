@@ -321,6 +321,7 @@ func (r *Replica) noticeLeadership() {
 // startTerm proposes the first entry of a leader's term (R6) from a goroutine of
 // its own, because it may take long to be committed.
 func (r *Replica) startTerm(inst *instance, term uint64) {
+	r.refusals.note(false) // no append will end them
 	r.wg.Add(1)
 	go func() {
 		defer r.wg.Done()

@@ -55,5 +55,20 @@ func TestReserve(t *testing.T) {
 		if got := problemOf(one); got != "" {
 			t.Fatalf("with room again, it reports %q", got)
 		}
+
+		// It refuses an entry that is never committed, and then leads.
+		c.down(other.id.Node)
+		full[one.id.Node].Store(true)
+		if put(l, "k", "4", neededAfter/2) == nil {
+			t.Fatal("a full follower takes a write at once")
+		}
+		c.down(l.id.Node)
+		full[one.id.Node].Store(false)
+		one.Stand()
+		c.up(other.id.Node)
+		c.lead(one)
+		if pause(time.Minute); problemOf(one) != "" {
+			t.Fatalf("as the leader, it reports %q", problemOf(one))
+		}
 	})
 }
