@@ -88,13 +88,14 @@ func (c *Cluster) load(h *history, more ...*nemesis) {
 	others.Wait()
 }
 
-// sampleUntil compares digests from time to time.
+// sampleUntil compares digests from time to time. States grow, so a long run does it less often: it
+// would otherwise spend half of its CPU time here.
 func (c *Cluster) sampleUntil(stop <-chan struct{}) {
 	for {
 		select {
 		case <-stop:
 			return
-		case <-time.After(500 * time.Millisecond):
+		case <-time.After(max(500*time.Millisecond, c.now()/100)):
 			c.sampleDigests()
 			c.countEvents()
 		}
