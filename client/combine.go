@@ -18,7 +18,8 @@ const (
 	combineKeys = 16
 	// combineBytes is the average size of values up to which combining pays.
 	combineBytes = 4 << 10
-	// combineTimeout, plus two round trips, is how long one key can delay the others, as by a lock.
+	// combineTimeout, plus twice the usual time of a query, is how long one key can delay the others, as
+	// by a lock.
 	combineTimeout = 250 * time.Millisecond
 	// combinePause is how long gets go alone after a request that failed or was large.
 	combinePause = time.Second
@@ -30,6 +31,7 @@ const (
 type combiner struct {
 	gets        atomic.Int32 // under way
 	pausedUntil atomic.Int64 // Unix nanoseconds
+	slowest     atomic.Int64 // the time.Duration of slow queries lately: busy nodes need combining most
 
 	mu   sync.Mutex
 	open map[*leader]*getGroup // by the shard's entry in a routeTable
@@ -113,7 +115,7 @@ func (c *Client) sendGroup(g *getGroup) bool {
 	now := time.Now()
 	c.measureGiven(now)
 	ep, routed := c.choose(&call{req: &req}, now)
-	limit := combineTimeout + min(2*ep.rtt(), 2*combineTimeout)
+	limit := combineTimeout + 2*min(max(ep.rtt(), time.Duration(c.combiner.slowest.Load())), combineTimeout)
 	resp, err := c.transport.roundTrip(c.life, ep, &req, schedule{start: now, deadline: now.Add(limit), server: limit})
 	if routed {
 		c.routes.observe(ep, &req, &resp, err, now)
@@ -122,6 +124,8 @@ func (c *Client) sendGroup(g *getGroup) bool {
 		return false
 	}
 	ep.works()
+	before := c.combiner.slowest.Load()
+	c.combiner.slowest.Store(max(int64(time.Since(now)), before-before/64))
 	items, err := decodeGets(&resp)
 	if err != nil || len(items) != len(g.keys) {
 		return false

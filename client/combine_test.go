@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -66,4 +67,33 @@ func TestCombinedGetsKeepTheirOutcomes(t *testing.T) {
 			return queries.Load() > 0 && (c.combiner.pausedUntil.Load() != 0) == refusing.Load()
 		})
 	}
+}
+
+// Single gets would cost a busy node even more, so the time limit of a query follows its load.
+func TestBusyNodeGetsLongerForAQuery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var takes time.Duration
+		c, err := New(Config{Endpoints: []string{"a:1"}, Transport: step(func(r *http.Request) (*http.Response, error) {
+			select {
+			case <-time.After(takes):
+			case <-r.Context().Done():
+				return nil, r.Context().Err()
+			}
+			return answer(http.StatusOK, `{"gets":[{"found":false,"key":"k"}],"ranges":[]}`, "Quorate-Shard", "2")(r)
+		})})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		c.routes = nil
+		for _, query := range []struct {
+			ms       time.Duration
+			answered bool
+		}{{1, true}, {400, false}, {200, true}, {400, true}, {800, false}} {
+			takes = query.ms * time.Millisecond
+			if c.sendGroup(&getGroup{keys: []string{"k"}}) != query.answered {
+				t.Errorf("a query that takes %s: want answered = %t", takes, query.answered)
+			}
+		}
+	})
 }
