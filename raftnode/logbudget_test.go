@@ -113,7 +113,7 @@ func TestFollowersThatCatchUp(t *testing.T) {
 }
 
 // TestLogsShareOneBudget: no shard writes enough for a snapshot of its own. The files of the logs must
-// shrink nevertheless, also those that an earlier process with a larger budget has left.
+// shrink nevertheless, also those that an earlier process with a larger budget has left in tables.
 func TestLogsShareOneBudget(t *testing.T) {
 	const shards, usual = 8, 2 << 20
 	value := strings.Repeat("v", 64<<10)
@@ -124,8 +124,13 @@ func TestLogsShareOneBudget(t *testing.T) {
 		var shared *raftlog.Shared
 		start := func(budget LogBudget) {
 			var err error
-			if shared, err = raftlog.OpenShared(fs, "log", raftlog.Options{MemTableBytes: 512 << 10}); err != nil {
+			if shared, err = raftlog.OpenShared(fs, "log", raftlog.Options{MemTableBytes: 512 << 10, SegmentBytes: usual / 8}); err != nil {
 				t.Fatal(err)
+			}
+			if budget.Usual == usual {
+				if err := shared.UseSegments(); err != nil {
+					t.Fatal(err)
+				}
 			}
 			c.setup = func(o *Options) {
 				o.Logs, o.LogBudget = NewNodeLogs(shared, ""), func() LogBudget { return budget }

@@ -43,7 +43,15 @@ func (n *Node) learnLevel(level kv.Level) error {
 		err = n.identity.raiseLevel(level)
 	}
 	n.identity.refuseMixed()
-	return err
+	return errors.Join(err, n.useLevel())
+}
+
+// useLevel switches the node's files to the formats that its stored level allows.
+func (n *Node) useLevel() error {
+	if n.identity.Level() < kv.Level3 {
+		return nil
+	}
+	return n.raftLog.UseSegments()
 }
 
 // admit returns an error for a member of the cluster that this node must not work with. The

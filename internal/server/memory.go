@@ -23,7 +23,7 @@ type memoryShares struct {
 func shareMemory(memory, diskSize int64) memoryShares {
 	eighth := memory / 8
 	s := memoryShares{
-		logMemtable: min(eighth, 6<<20), logEntries: min(eighth, max(memory/128, 6<<20), 16<<20), logBlocks: min(eighth, 8<<20),
+		logMemtable: min(eighth, 2<<20), logEntries: min(eighth, max(memory/128, 6<<20), 16<<20), logBlocks: min(eighth, 8<<20),
 		storeMemtable: min(eighth, 32<<20),
 	}
 	if diskSize > 0 {

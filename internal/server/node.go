@@ -216,6 +216,7 @@ func (n *Node) openStorage() error {
 		EntryCacheBytes: memory.logEntries,
 		BlockCacheBytes: memory.logBlocks,
 		MemTableBytes:   memory.logMemtable,
+		SegmentBytes:    reserve.logBudget().Usual / 8,
 		BeforeCommit:    n.world.BeforeLogWrite,
 		Logger:          n.log,
 		OnFatal:         func(err error) { n.die(fmt.Errorf("raft log: %w", err)) },
@@ -232,7 +233,7 @@ func (n *Node) openStorage() error {
 		}
 	}
 	n.logs = raftnode.NewNodeLogs(n.raftLog, boltDir)
-	if err := n.noteFirstLevel(); err != nil {
+	if err := errors.Join(n.noteFirstLevel(), n.useLevel()); err != nil {
 		return err
 	}
 	n.machine = meta.NewMachine()

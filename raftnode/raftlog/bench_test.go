@@ -63,6 +63,7 @@ func BenchmarkStoreLogs(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
+			must(b, db.UseSegments())
 			commits := benchStores(b, shards, func(shard kv.ShardID) ReplicaStore {
 				s, err := db.Store(shard, 1)
 				if err != nil {
@@ -117,7 +118,7 @@ func benchStores(b *testing.B, shards int, open func(kv.ShardID) ReplicaStore) i
 	return commits.Load()
 }
 
-// BenchmarkGetLog reads the tail from the cache, and older entries from tables.
+// BenchmarkGetLog reads the tail from the cache, and older entries from segments.
 func BenchmarkGetLog(b *testing.B) {
 	for _, cached := range []bool{true, false} {
 		b.Run(fmt.Sprintf("cached=%t", cached), func(b *testing.B) {
@@ -129,6 +130,7 @@ func BenchmarkGetLog(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
+			must(b, db.UseSegments())
 			s, err := db.Store(2, 1)
 			if err != nil {
 				b.Fatal(err)
@@ -137,9 +139,6 @@ func BenchmarkGetLog(b *testing.B) {
 				if err := s.StoreLogs(entries(i*10+1, 10, 1)); err != nil {
 					b.Fatal(err)
 				}
-			}
-			if err := db.db.Flush(); err != nil {
-				b.Fatal(err)
 			}
 			b.ReportAllocs()
 			var log raft.Log

@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
@@ -107,7 +108,7 @@ func createBolt(dir string) error {
 	if err := os.Rename(temp, filepath.Join(dir, boltFile)); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(dir), syncDir(filepath.Dir(dir)))
+	return errors.Join(syncDir(vfs.Default, dir), syncDir(vfs.Default, filepath.Dir(dir)))
 }
 
 // RemoveBolt deletes the files that OpenBolt created in a directory, and the directory if it is
@@ -124,23 +125,15 @@ func RemoveBolt(dir string) error {
 	}
 	if err == nil && len(entries) == 0 {
 		if err = os.Remove(dir); err == nil {
-			err = syncDir(filepath.Dir(dir))
+			err = syncDir(vfs.Default, filepath.Dir(dir))
 		}
 	} else if err == nil {
-		err = syncDir(dir)
+		err = syncDir(vfs.Default, dir)
 	}
 	if err != nil {
 		return boltError("remove", err)
 	}
 	return nil
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 func (b *Bolt) findRun() (run, error) {
@@ -201,7 +194,7 @@ func (b *Bolt) StoreLog(log *raft.Log) error { return b.StoreLogs([]*raft.Log{lo
 // StoreLogs implements raft.LogStore: one transaction, on disk when it returns. The data that
 // raft-boltdb stores is the whole entry in this package's encoding.
 func (b *Bolt) StoreLogs(logs []*raft.Log) error {
-	return b.ledger.append(logs, func() error {
+	return b.ledger.append(logs, func(run) error {
 		outer := make([]*raft.Log, len(logs))
 		for i, log := range logs {
 			data := encodeEntry(make([]byte, 0, encodedBytes(log)), b.replica.logKey(log.Index), log)
@@ -216,7 +209,7 @@ func (b *Bolt) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore, under the rules of Store.DeleteRange.
 func (b *Bolt) DeleteRange(min, max uint64) error {
-	return b.ledger.cut(min, max, func(removed run) error {
+	return b.ledger.cut(min, max, func(_, removed run) error {
 		err := tryDo(func() error { return b.inner.DeleteRange(removed.first, removed.last) })
 		if err != nil {
 			return boltError("delete", err)

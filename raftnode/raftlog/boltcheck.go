@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
@@ -60,5 +61,5 @@ func SetBoltAside(dir string) error {
 	if err := os.Rename(filepath.Join(dir, boltFile), filepath.Join(dir, boltDamaged)); err != nil {
 		return boltError("put aside", err)
 	}
-	return syncDir(dir)
+	return syncDir(vfs.Default, dir)
 }

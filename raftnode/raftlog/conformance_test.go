@@ -160,19 +160,35 @@ func (m *machine) reopen(t *rapid.T) {
 	}
 }
 
+// reclaim frees space. At times it first changes the layout.
+func (m *machine) reclaim(t *rapid.T) {
+	n, ok := m.node.(*sharedNode)
+	if !ok {
+		return
+	}
+	if rapid.Bool().Draw(t, "segments") {
+		must(t, n.db.UseSegments())
+	}
+	must(t, n.db.Reclaim(t.Context(), 0))
+	for shard, w := range m.twins {
+		w.check(t, n.store(t, shard))
+	}
+}
+
 func (m *machine) run(t *rapid.T) {
 	defer m.node.close(t)
 	t.Repeat(map[string]func(*rapid.T){
 		"append": m.append, "append more": m.append, "append wrong": m.appendWrong,
-		"cut": m.cut, "cut middle": m.cutMiddle, "set": m.set, "reopen": m.reopen,
+		"cut": m.cut, "cut middle": m.cutMiddle, "set": m.set, "reopen": m.reopen, "reclaim": m.reclaim,
 	})
 	m.reopen(t)
 }
 
 func TestConformsToTwinShared(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		// Small memtables and caches, so that tables and evictions take part.
-		n := newSharedNode(t, Options{MemTableBytes: 16 << 10, EntryCacheBytes: 4 << 10})
+		// Small memtables, segments and caches, so that tables, checkpoints and evictions take part.
+		n := newSharedNode(t, Options{MemTableBytes: 16 << 10, EntryCacheBytes: 1 << 10, SegmentBytes: 300})
+		layout(rapid.IntRange(layoutTables, layoutSegments).Draw(t, "layout")).set(t, n.db)
 		(&machine{n, map[kv.ShardID]*twin{}}).run(t)
 	})
 }

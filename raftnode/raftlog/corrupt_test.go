@@ -26,10 +26,11 @@ type rot struct {
 	twins map[kv.ShardID]*twin
 }
 
-func newRot(t *testing.T) *rot {
+func newRot(t *testing.T, l layout) *rot {
 	mem := vfs.NewCrashableMem()
-	db, err := OpenShared(mem, "logs", Options{FlushDelay: -1})
+	db, err := OpenShared(mem, "logs", Options{FlushDelay: -1, SegmentBytes: 8 << 10})
 	must(t, err)
+	l.set(t, db)
 	must(t, db.PutRecord(Record{ID: kv.ServerID{Node: 1, Shard: 2, Incarnation: 1}, Payload: []byte("payload")}))
 	r := &rot{twins: map[kv.ShardID]*twin{2: newTwin(), 3: newTwin()}}
 	for half := range uint64(2) {
@@ -55,7 +56,7 @@ func newRot(t *testing.T) *rot {
 	return r
 }
 
-// damaged returns a copy of the disk with one file changed.
+// damaged returns a copy of the disk with one file changed, or removed if change returns nil.
 func (r *rot) damaged(t *testing.T, name string, change func([]byte) []byte) *vfs.MemFS {
 	out := vfs.NewMem()
 	must(t, out.MkdirAll("logs", 0o755))
@@ -64,7 +65,9 @@ func (r *rot) damaged(t *testing.T, name string, change func([]byte) []byte) *vf
 	for _, n := range names {
 		data := readFile(t, r.disk, "logs/"+n)
 		if n == name {
-			data = change(data)
+			if data = change(data); data == nil {
+				continue
+			}
 		}
 		f, err := out.Create("logs/"+n, vfs.WriteCategoryUnspecified)
 		must(t, err)
@@ -153,7 +156,7 @@ func flips(t *testing.T, n int) int {
 // TestFlippedBitsInTables: every bit of every so many bytes; each is found, or
 // it is in bytes that mean nothing.
 func TestFlippedBitsInTables(t *testing.T) {
-	r := newRot(t)
+	r := newRot(t, layoutTables)
 	name := r.file(t, ".sst")
 	rng := rand.New(rand.NewPCG(3, 3))
 	found, total := 0, flips(t, 150)
@@ -183,7 +186,7 @@ func TestFlippedBitsInTables(t *testing.T) {
 // TestFlippedBitsInWAL: a flipped bit in the synced part of the write-ahead log is an error.
 // Only in each shard's last batch can it be taken for a write that a crash cut off.
 func TestFlippedBitsInWAL(t *testing.T) {
-	r := newRot(t)
+	r := newRot(t, layoutTables)
 	name := r.file(t, ".log")
 	rng := rand.New(rand.NewPCG(4, 4))
 	_, end := leftovers(readFile(t, r.disk, "logs/"+name), walNumber(t, name))

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -155,7 +156,7 @@ type wreck struct {
 
 // crashOptions make tables, rotations and compactions frequent.
 func crashOptions() Options {
-	return Options{MemTableBytes: 16 << 10, EntryCacheBytes: 8 << 10, FlushDelay: time.Millisecond}
+	return Options{MemTableBytes: 16 << 10, EntryCacheBytes: 8 << 10, SegmentBytes: 4 << 10, FlushDelay: time.Millisecond}
 }
 
 // check opens the disk and compares. The state that was found is returned.
@@ -263,7 +264,7 @@ func fingerprint(t *testing.T, disk *vfs.MemFS) (sum [sha256.Size]byte) {
 // TestCrashAtEveryOperation runs a script and crashes before every operation
 // that changes the disk: all that was acknowledged is there, and of the write
 // under way all or nothing. Of what was not synced nothing survives, before some
-// operations (QUORATE_SOAK: every other) a random part.
+// operations (QUORATE_SOAK: every other) a random part. The second half uses segments.
 func TestCrashAtEveryOperation(t *testing.T) {
 	const reopenEvery = 200
 	writes := 2000
@@ -313,6 +314,9 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			if err := histories[rng.IntN(len(histories))].step(db, rng, i); err != nil {
 				t.Fatalf("write %d: %v", i, err)
 			}
+			if i >= writes*45/100 && i%20 == 0 {
+				must(t, errors.Join(db.UseSegments(), db.Reclaim(t.Context(), 0)))
+			}
 		}
 		must(t, db.Close())
 	}
@@ -327,12 +331,14 @@ func TestCrashAtEveryOperation(t *testing.T) {
 
 // TestRandomCrashes writes to several shards at once, crashes at random points, also during
 // recovery, and continues from the recovered state. QUORATE_SOAK multiplies the crashes.
-func TestRandomCrashes(t *testing.T) {
+func TestRandomCrashes(t *testing.T) { eachLayout(t, testRandomCrashes) }
+
+func testRandomCrashes(t *testing.T, l layout) {
 	seed := uint64(time.Now().UnixNano())
 	mem, histories := vfs.NewCrashableMem(), newHistories(3)
 	for round := range uint64(sample.Size(t, 60)) {
 		rng := rand.New(rand.NewPCG(seed, round))
-		w, err := crashOnce(mem, histories, rng)
+		w, err := crashOnce(mem, histories, l, rng)
 		if err != nil {
 			t.Fatalf("seed %d round %d: %v", seed, round, err)
 		}
@@ -359,7 +365,7 @@ func TestRandomCrashes(t *testing.T) {
 }
 
 // crashOnce writes to all shards at once and returns the disk as it was at one moment.
-func crashOnce(mem *vfs.MemFS, histories []*history, rng *rand.Rand) (wreck, error) {
+func crashOnce(mem *vfs.MemFS, histories []*history, l layout, rng *rand.Rand) (wreck, error) {
 	at, survive := rng.IntN(600), rng.IntN(101)*rng.IntN(2)
 	var last wreck
 	var crashed atomic.Bool
@@ -375,7 +381,9 @@ func crashOnce(mem *vfs.MemFS, histories []*history, rng *rand.Rand) (wreck, err
 		rng := rand.New(rand.NewPCG(rng.Uint64(), uint64(i)))
 		writers.Go(func() {
 			for step := 0; step < 5000 && errs[i] == nil && !crashed.Load(); step++ {
-				errs[i] = h.step(db, rng, step)
+				if errs[i] = h.step(db, rng, step); l == layoutSegments && i == 0 && step%10 == 3 {
+					errs[i] = errors.Join(errs[i], db.UseSegments(), db.Reclaim(context.Background(), 0))
+				}
 			}
 		})
 	}

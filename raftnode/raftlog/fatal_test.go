@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -20,7 +21,7 @@ import (
 // OnFatal is called once, no shard accepts another write, the disk does not change, and a
 // restart finds everything that was acknowledged.
 func TestFailedSyncIsFinal(t *testing.T) {
-	wal := faultfs.PathSuffix(".log")
+	wal, segment := faultfs.PathSuffix(".log"), faultfs.PathGlob("segment-*")
 	for name, c := range map[string]struct {
 		match faultfs.Match
 		err   error
@@ -31,14 +32,22 @@ func TestFailedSyncIsFinal(t *testing.T) {
 		"rotation": {faultfs.Kinds(faultfs.OpCreate, faultfs.OpReuseForWrite).And(wal), syscall.ENOSPC, kv.CodeStorageFull},
 		"manifest": {faultfs.Syncs().And(faultfs.PathGlob("MANIFEST*")), syscall.EIO, kv.CodeInternal},
 		"table":    {faultfs.Syncs().And(faultfs.PathSuffix(".sst")), syscall.EIO, kv.CodeInternal},
+
+		"segment sync":     {faultfs.Syncs().And(segment), syscall.EIO, kv.CodeInternal},
+		"segment write":    {faultfs.Kinds(faultfs.OpWrite).And(segment), syscall.ENOSPC, kv.CodeStorageFull},
+		"segment rotation": {faultfs.Kinds(faultfs.OpOpenReadWrite).And(segment), syscall.ENOSPC, kv.CodeStorageFull},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var fatal atomic.Int32
-				d := newSlowDisk(t, c.match, Options{MemTableBytes: 16 << 10, OnFatal: func(err error) {
+				d := newSlowDisk(t, c.match, Options{MemTableBytes: 16 << 10, SegmentBytes: 4 << 10, OnFatal: func(err error) {
 					fatal.Add(1)
 					wantCode(t, err, c.code)
 				}})
+				if strings.HasPrefix(name, "segment") {
+					must(t, d.db.UseSegments())
+					synctest.Wait()
+				}
 				failOn(t, d, c.err, c.code, &fatal)
 			})
 		})

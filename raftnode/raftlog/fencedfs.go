@@ -54,7 +54,7 @@ func (fs fencedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error
 	}
 	return fs.file("create", name, func() (vfs.File, error) {
 		if strings.HasPrefix(fs.PathBase(name), markerPrefix) {
-			if err := fs.syncDir(fs.PathDir(name)); err != nil {
+			if err := syncDir(fs.FS, fs.PathDir(name)); err != nil {
 				return nil, err
 			}
 		}
@@ -62,8 +62,8 @@ func (fs fencedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error
 	})
 }
 
-func (fs fencedFS) syncDir(name string) error {
-	dir, err := fs.FS.OpenDir(name)
+func syncDir(fs vfs.FS, name string) error {
+	dir, err := fs.OpenDir(name)
 	if err != nil {
 		return err
 	}
@@ -167,10 +167,11 @@ const extendBytes = 128 << 10
 
 // extend makes room for the next n bytes of a write-ahead log, with zeros. A sync then writes
 // nothing but data. If each write made the file longer, each sync would also write the file
-// system's journal, which takes half as long again.
+// system's journal, which takes half as long again. A large write gains less than the zeros cost.
 func (f *fencedFile) extend(n int64) error {
 	f.offset += n
-	if f.offset <= f.size {
+	if f.offset <= f.size || n >= extendBytes/8 {
+		f.size = max(f.size, f.offset)
 		return nil
 	}
 	zeros := make([]byte, f.offset+extendBytes-f.size)

@@ -23,3 +23,21 @@ func FuzzDecodeRecord(f *testing.F) {
 		}
 	})
 }
+
+// FuzzDirectory: any directory is decoded or refused, and leaves an index that agrees with itself.
+func FuzzDirectory(f *testing.F) {
+	r := replica{shard: 7, incarnation: 2}
+	_, directory := new(frameEncoder).encode(1, 0, []*operation{
+		{replica: r, run: run{40, 45}, logs: entries(44, 2, 7)}, {replica: r, run: run{45, 45}}, {sequence: 5, batch: []byte("x")},
+	})
+	f.Add(directory)
+	f.Fuzz(func(t *testing.T, directory []byte) {
+		var x index
+		_ = eachOperation(directory, func(o *operation) error {
+			if x.apply(o, place{}); len(x.places) > 0 && (x.base() < x.run.first || x.run.empty()) {
+				t.Fatalf("%d places for %+v", len(x.places), x.run)
+			}
+			return nil
+		})
+	})
+}

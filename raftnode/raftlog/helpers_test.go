@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -44,6 +45,28 @@ func newSharedNode(t failer, opts Options) *sharedNode {
 	n := &sharedNode{fs: vfs.NewMem(), opts: opts}
 	n.open(t)
 	return n
+}
+
+// layout is a format of a Shared.
+type layout int
+
+// set gives a new store the layout.
+func (l layout) set(t failer, db *Shared) {
+	t.Helper()
+	if l == layoutSegments {
+		must(t, db.UseSegments())
+	}
+}
+
+// eachLayout runs a test for both layouts.
+func eachLayout(t *testing.T, test func(t *testing.T, l layout)) {
+	t.Run("tables", func(t *testing.T) { test(t, layoutTables) })
+	t.Run("segments", func(t *testing.T) { test(t, layoutSegments) })
+}
+
+// eachLayoutInBubble is eachLayout on virtual time.
+func eachLayoutInBubble(t *testing.T, test func(t *testing.T, l layout)) {
+	eachLayout(t, func(t *testing.T, l layout) { synctest.Test(t, func(t *testing.T) { test(t, l) }) })
 }
 
 func (n *sharedNode) open(t failer) {
@@ -111,8 +134,9 @@ func (n *boltNode) reopen(t failer) { n.close(t) }
 
 // eachKind runs a test on stores of every kind.
 func eachKind(t *testing.T, test func(t *testing.T, n node)) {
-	t.Run("shared", func(t *testing.T) {
+	eachLayout(t, func(t *testing.T, l layout) {
 		n := newSharedNode(t, Options{})
+		l.set(t, n.db)
 		test(t, n)
 		n.close(t)
 	})

@@ -9,17 +9,21 @@ import (
 
 // Keys of the shared store; numbers are big endian so that they sort.
 //
+//	A                                  sequence(8) of the last batch from a segment
 //	F                                  format of the layout
 //	L shard(8) incarnation(8) index(8) log entry
+//	N                                  number(8) of the oldest segment, and salt(8)
 //	R shard(8)                         replica record
 //	S shard(8) incarnation(8) name     stable value
 //
 // Bolt uses the same keys in its checksums only.
 const (
-	tagFormat = 'F'
-	tagLog    = 'L'
-	tagRecord = 'R'
-	tagStable = 'S'
+	tagApplied  = 'A'
+	tagFormat   = 'F'
+	tagLog      = 'L'
+	tagSegments = 'N'
+	tagRecord   = 'R'
+	tagStable   = 'S'
 )
 
 // replica identifies a replica of this node, to which the directory belongs.

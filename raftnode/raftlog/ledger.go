@@ -98,7 +98,7 @@ func (l *ledger) writeLocked(do func() error) error {
 }
 
 // append checks logs, stores them with store and shows them to readers.
-func (l *ledger) append(logs []*raft.Log, store func() error) error {
+func (l *ledger) append(logs []*raft.Log, store func(after run) error) error {
 	if len(logs) == 0 {
 		return nil
 	}
@@ -109,7 +109,7 @@ func (l *ledger) append(logs []*raft.Log, store func() error) error {
 	if err != nil {
 		return err
 	}
-	if err := l.writeLocked(store); err != nil {
+	if err := l.writeLocked(func() error { return store(after) }); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -120,7 +120,7 @@ func (l *ledger) append(logs []*raft.Log, store func() error) error {
 
 // cut hides the entries between two indexes from readers and deletes those that
 // exist with erase.
-func (l *ledger) cut(from, to uint64, erase func(removed run) error) error {
+func (l *ledger) cut(from, to uint64, erase func(rest, removed run) error) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	before, _ := l.view()
@@ -136,7 +136,7 @@ func (l *ledger) cut(from, to uint64, erase func(removed run) error) error {
 		l.run = rest
 		l.epoch++
 		l.mu.Unlock()
-		return erase(removed)
+		return erase(rest, removed)
 	})
 }
 

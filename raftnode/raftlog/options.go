@@ -22,6 +22,9 @@ type Options struct {
 	EntryCacheBytes int64
 	// BlockCacheBytes bounds the blocks of tables and the memtables together. 0 = 8 MiB.
 	BlockCacheBytes int64
+	// SegmentBytes is the size at which a segment file is closed; see Shared.UseSegments. Space is
+	// freed by whole segments. 0 = 8 MiB.
+	SegmentBytes int64
 	// FlushDelay is how long deleted entries may go on taking space on disk
 	// before a memtable is flushed for their sake. 0 = 10 s, negative = for ever.
 	FlushDelay time.Duration
@@ -46,6 +49,7 @@ const (
 	entryCacheBytesDefault = 8 << 20
 	blockCacheBytesDefault = 8 << 20
 	memTableBytesDefault   = 8 << 20
+	segmentBytesDefault    = 8 << 20
 	flushDelayDefault      = 10 * time.Second
 )
 
@@ -58,6 +62,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.BlockCacheBytes == 0 {
 		o.BlockCacheBytes = blockCacheBytesDefault
+	}
+	if o.SegmentBytes == 0 {
+		o.SegmentBytes = segmentBytesDefault
 	}
 	if o.FlushDelay == 0 {
 		o.FlushDelay = flushDelayDefault

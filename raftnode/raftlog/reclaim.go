@@ -19,7 +19,17 @@ func (s *Shared) Reclaim(ctx context.Context, liveBytes int64) error {
 		return err
 	}
 	defer s.exit()
-	if s.fence.err() != nil || s.fence.workFails() { // Pebble retries, and another flush would only queue up
+	if s.fence.err() != nil {
+		return nil
+	}
+	if l := s.segments.Load(); l != nil {
+		inSegments, err := s.retire(ctx, l)
+		if err != nil {
+			return kv.Errorf(codeOf(err), kv.OutcomeNone, "raft log: checkpoint: %w", err)
+		}
+		liveBytes = max(liveBytes-inSegments, 0)
+	}
+	if s.fence.workFails() { // Pebble retries, and another flush would only queue up
 		return nil
 	}
 	if s.db.Metrics().Total().TablesSize < 2*liveBytes+reclaimBytesMin {
@@ -38,17 +48,17 @@ func (f *fence) workFails() bool {
 	return f.failing
 }
 
-// Bytes estimates the size of the entries that are in tables. Right after the store was opened,
-// those are all of them. It returns 0 if the tables cannot be read.
+// Bytes estimates the size of the entries that are in tables or segments. Right after the store was
+// opened, those are all of them. Tables that cannot be read count as empty.
 func (s *Store) Bytes() int64 {
 	run, _ := s.ledger.view()
 	if run.empty() || s.shared.enter() != nil {
 		return 0
 	}
 	defer s.shared.exit()
-	n, err := s.shared.db.EstimateDiskUsage(s.replica.logKey(run.first), s.replica.logKey(run.last))
-	if err != nil {
-		return 0 // reading the entries reports it
+	n, _ := s.shared.db.EstimateDiskUsage(s.replica.logKey(run.first), s.replica.logKey(run.last)) // reading the entries reports an error
+	if l := s.shared.segments.Load(); l != nil {
+		return int64(n) + l.entryBytes(s.replica)
 	}
 	return int64(n)
 }

@@ -193,6 +193,9 @@ func (s *Shared) writeRecordLocked(r Record, more func(*pebble.Batch) error) err
 	s.records.mu.Lock()
 	s.records.byShard[r.ID.Shard] = r
 	s.records.mu.Unlock()
+	if l := s.segments.Load(); l != nil && r.Tombstone {
+		l.forget(replica{r.ID.Shard, r.ID.Incarnation})
+	}
 	if err := b.Close(); err != nil {
 		return s.fail("close batch", err)
 	}

@@ -2,7 +2,9 @@ package raftlog
 
 import (
 	"errors"
+	"maps"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -12,18 +14,24 @@ import (
 	"github.com/quorate-db/quorate/kv/planted"
 )
 
-// layoutFormat is the format of the keys and values of the shared store. An
-// older binary refuses a newer one.
-const layoutFormat = 1
+// The formats of the shared store. An older binary refuses a newer one.
+const (
+	layoutTables   = 1 // everything is in Pebble
+	layoutSegments = 2 // see segments
+	layoutNewest   = layoutSegments
+)
 
 // Shared holds the logs, stable values and records of the data shards of one
-// node in one synced Pebble database. Its methods and those of its stores may
-// be called from any goroutine.
+// node. Its methods and those of its stores may be called from any goroutine.
 type Shared struct {
 	opts  Options
+	fs    vfs.FS
+	dir   string
 	db    *pebble.DB
 	fence *fence
 	cache *entryCache
+
+	segments atomic.Pointer[segments] // nil with layoutTables
 
 	records recordSet
 
@@ -45,9 +53,13 @@ type Shared struct {
 // OpenShared opens the store in a directory, and creates it if it does not exist.
 func OpenShared(fs vfs.FS, dir string, opts Options) (*Shared, error) {
 	opts = opts.withDefaults()
-	s := &Shared{opts: opts, fence: newFence(opts.OnSync), cache: newEntryCache(opts.EntryCacheBytes)}
+	s := &Shared{opts: opts, fs: fs, dir: dir, fence: newFence(opts.OnSync), cache: newEntryCache(opts.EntryCacheBytes)}
 	s.stores.open = map[replica]*Store{}
-	tails, err := checkWALs(fs, dir)
+	var tails walTails
+	files, err := listSegments(fs, dir)
+	if err == nil && !hasContent(files) { // otherwise nothing relies on Pebble's write-ahead log alone
+		tails, err = checkWALs(fs, dir)
+	}
 	if err != nil {
 		return nil, s.fail("open", err)
 	}
@@ -56,7 +68,7 @@ func OpenShared(fs vfs.FS, dir string, opts Options) (*Shared, error) {
 		return nil, s.fail("open", err)
 	}
 	s.db = db
-	if err := errors.Join(tails.compare(s), s.load()); err != nil {
+	if err := errors.Join(tails.compare(s), s.load(files)); err != nil {
 		s.fence.close()
 		return nil, errors.Join(err, db.Close())
 	}
@@ -76,36 +88,59 @@ func (s *Shared) openPebble(fs vfs.FS, dir string) (*pebble.DB, error) {
 	return db, err
 }
 
-// load checks the layout's format, writes it if the store is new, and reads the
-// records.
-func (s *Shared) load() error {
-	key := []byte{tagFormat}
-	stored, err := s.get(key)
+// load replays the segments, and reads the records.
+func (s *Shared) load(files []segmentFile) error {
+	layout, err := s.layout()
 	switch {
 	case err != nil:
 		return err
-	case stored == nil:
-		b := s.db.NewBatch()
+	case layout == layoutSegments:
+		l, err := s.openSegments(files)
+		if err != nil {
+			return s.fail("open", err)
+		}
+		s.segments.Store(l)
+	case hasContent(files):
+		return kv.Errorf(kv.CodeCorrupt, kv.OutcomeNone, "raft log: %s has segments, but its tables do not know them", s.dir)
+	case layout == 0:
+		b, key := s.db.NewBatch(), []byte{tagFormat}
 		defer b.Close()
-		if err := b.Set(key, sealValue(key, []byte{layoutFormat}), nil); err != nil {
+		if err := b.Set(key, sealValue(key, []byte{layoutTables}), nil); err != nil {
 			return s.fail("set format", err)
 		}
 		if err := s.commit(b); err != nil {
 			return err
 		}
-	default:
-		payload, err := openValue(key, stored)
-		if err != nil {
-			return err
-		}
-		if len(payload) != 1 {
-			return corrupt(key, errors.New("a format has one byte"))
-		}
-		if payload[0] != layoutFormat {
-			return unknownFormat("its layout", payload[0], layoutFormat)
-		}
 	}
-	return s.records.load(s)
+	if err := s.records.load(s); err != nil {
+		return err
+	}
+	if l := s.segments.Load(); l != nil {
+		maps.DeleteFunc(l.indexes, func(id replica, _ *index) bool {
+			destroyed, ok := s.records.destroyedLocked(id.shard)
+			return ok && id.incarnation <= destroyed
+		})
+	}
+	return nil
+}
+
+// layout returns the format of the store, 0 if it is new.
+func (s *Shared) layout() (byte, error) {
+	key := []byte{tagFormat}
+	stored, err := s.get(key)
+	if err != nil || stored == nil {
+		return 0, err
+	}
+	payload, err := openValue(key, stored)
+	switch {
+	case err != nil:
+		return 0, err
+	case len(payload) != 1:
+		return 0, corrupt(key, errors.New("a format has one byte"))
+	case payload[0] == 0 || payload[0] > layoutNewest:
+		return 0, unknownFormat("its layout", payload[0], layoutNewest)
+	}
+	return payload[0], nil
 }
 
 // watch waits for a fatal error to report, until the store is closed.
@@ -147,6 +182,9 @@ func (s *Shared) Store(shard kv.ShardID, incarnation uint64) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	if l := s.segments.Load(); l != nil {
+		found = l.runOf(id, found)
+	}
 	st.ledger.run = found
 	s.stores.open[id] = st
 	return st, nil
@@ -166,6 +204,9 @@ func (s *Shared) Close() error {
 	s.life.active.Wait()
 	s.fence.close()
 	err := s.db.Close()
+	if l := s.segments.Load(); l != nil {
+		err = errors.Join(err, l.close())
+	}
 	s.watcher.Wait()
 	if cause := s.fence.err(); cause != nil {
 		err = cause
@@ -189,21 +230,42 @@ func (s *Shared) enter() error {
 
 func (s *Shared) exit() { s.life.active.Done() }
 
-// commit writes a batch and returns when it is on disk. Pebble's commit pipeline lets
-// concurrent commits share one sync.
+// commit writes a batch and returns when it is on disk. Concurrent commits share one sync.
 func (s *Shared) commit(b *pebble.Batch) error {
+	if l := s.segments.Load(); l != nil {
+		return s.write(l, operation{batch: b.Repr()})
+	}
+	if err := s.begin(); err != nil {
+		return err
+	}
+	sync := pebble.Sync
+	if planted.On(planted.AckBeforeSync) {
+		sync = pebble.NoSync
+	}
+	return s.finish(s.db.Apply(b, sync))
+}
+
+// write is commit for an operation.
+func (s *Shared) write(l *segments, o operation) error {
+	if err := s.begin(); err != nil {
+		return err
+	}
+	return s.finish(l.write(&writer{operation: o}))
+}
+
+// begin returns an error if no write may begin.
+func (s *Shared) begin() error {
 	if s.opts.BeforeCommit != nil {
 		s.opts.BeforeCommit()
 	}
 	if cause := s.fence.err(); cause != nil {
 		return kv.Errorf(codeOf(cause), kv.OutcomeNotApplied, "raft log: an earlier write failed: %w", cause)
 	}
-	sync := pebble.Sync
-	if planted.On(planted.AckBeforeSync) {
-		sync = pebble.NoSync
-	}
-	err := s.db.Apply(b, sync)
-	// Apply does not report failures that the fence hides.
+	return nil
+}
+
+// finish returns the outcome of a write, whose own error does not show failures that the fence hides.
+func (s *Shared) finish(err error) error {
 	if cause := s.fence.err(); cause != nil {
 		err = cause
 	}
@@ -230,7 +292,7 @@ func (s *Shared) get(key []byte) ([]byte, error) {
 	return out, nil
 }
 
-// findRun finds the run of entries that a replica has on disk.
+// findRun finds the run of entries that a replica has in Pebble.
 func (s *Shared) findRun(id replica) (found run, err error) {
 	from, to := id.span(tagLog)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
@@ -277,7 +339,7 @@ func codeOf(cause error) kv.Code {
 
 // Stats describes the resources that a Shared uses.
 type Stats struct {
-	DiskBytes       int64 // tables and write-ahead logs
+	DiskBytes       int64 // segments, tables and write-ahead logs
 	MemTableBytes   int64
 	EntryCacheBytes int64
 	ReadAmp         int // tables that one read may have to look into
@@ -290,8 +352,12 @@ func (s *Shared) Stats() Stats {
 	}
 	defer s.exit()
 	m := s.db.Metrics()
+	disk := int64(m.DiskSpaceUsage())
+	if l := s.segments.Load(); l != nil {
+		disk += l.diskBytes()
+	}
 	return Stats{
-		DiskBytes:       int64(m.DiskSpaceUsage()),
+		DiskBytes:       disk,
 		MemTableBytes:   int64(m.MemTable.Size),
 		EntryCacheBytes: s.cache.size(),
 		ReadAmp:         m.ReadAmp(),

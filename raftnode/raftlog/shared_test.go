@@ -19,9 +19,12 @@ import (
 // shards gather, and one more sync serves them all.
 func TestShardsShareASync(t *testing.T) {
 	const shards = 16
-	synctest.Test(t, func(t *testing.T) {
+	eachLayoutInBubble(t, func(t *testing.T, l layout) {
 		var told int
 		d := newSlowDisk(t, walSyncs(), Options{OnSync: func(time.Duration) { told++ }})
+		l.set(t, d.db)
+		must(t, d.store(t, 100).StoreLogs(entries(1, 1, 1)))
+		synctest.Wait()
 		told = 0
 		before := d.count.Count(faultfs.OpSync, faultfs.OpSyncData)
 		d.gate.Close()
@@ -46,8 +49,9 @@ func TestShardsShareASync(t *testing.T) {
 // TestEntriesShowOnlyWhenDurable is L4, although Pebble shows a batch before it
 // is synced, also where an entry is written anew after it was cut.
 func TestEntriesShowOnlyWhenDurable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	eachLayoutInBubble(t, func(t *testing.T, l layout) {
 		d := newSlowDisk(t, walSyncs(), Options{})
+		l.set(t, d.db)
 		s := d.store(t, 2)
 		must(t, s.StoreLogs(entries(1, 5, 1)))
 		must(t, s.DeleteRange(4, 5))
@@ -77,8 +81,11 @@ func TestEntriesShowOnlyWhenDurable(t *testing.T) {
 	})
 }
 
-func TestRecords(t *testing.T) {
+func TestRecords(t *testing.T) { eachLayout(t, testRecords) }
+
+func testRecords(t *testing.T, l layout) {
 	n := newSharedNode(t, Options{})
+	l.set(t, n.db)
 	id := func(incarnation uint64) kv.ServerID { return kv.ServerID{Node: 7, Shard: 2, Incarnation: incarnation} }
 	r := Record{ID: id(3), Kind: 5, Payload: []byte("how it began")}
 	must(t, n.db.PutRecord(r))
@@ -155,9 +162,10 @@ func destroyed(t *testing.T, s *Store) {
 // TestDestroyedDataLeavesTheDisk: Reclaim frees the space of a destroyed log, and of entries that
 // are cut from a log.
 func TestDestroyedDataLeavesTheDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	eachLayoutInBubble(t, func(t *testing.T, l layout) {
 		db, err := OpenShared(vfs.NewMem(), "logs", Options{MemTableBytes: 256 << 10})
 		must(t, err)
+		l.set(t, db)
 		must(t, db.PutRecord(Record{ID: kv.ServerID{Node: 1, Shard: 2, Incarnation: 1}}))
 		cut, err := db.Store(3, 1)
 		must(t, err)
@@ -176,8 +184,9 @@ func TestDestroyedDataLeavesTheDisk(t *testing.T) {
 		time.Sleep(time.Minute) // of the bubble: flush
 		must(t, db.Reclaim(t.Context(), 2*40<<10))
 		time.Sleep(time.Minute) // clean up
+		must(t, db.Reclaim(t.Context(), 2*40<<10))
 		synctest.Wait()
-		if left := db.Stats().DiskBytes; full < 40<<20 || left > full/3 {
+		if left := db.Stats().DiskBytes; full < 39<<20 || left > full/3 {
 			t.Errorf("%d bytes on disk, %d after almost all was deleted", full, left)
 		}
 		must(t, db.Close())
@@ -203,7 +212,7 @@ func TestNewerLayoutIsRefused(t *testing.T) {
 	n := newSharedNode(t, Options{})
 	key := []byte{tagFormat}
 	b := n.db.db.NewBatch()
-	must(t, b.Set(key, sealValue(key, []byte{layoutFormat + 1}), nil))
+	must(t, b.Set(key, sealValue(key, []byte{layoutNewest + 1}), nil))
 	must(t, n.db.commit(b))
 	n.close(t)
 	_, err := OpenShared(n.fs, "logs", Options{})

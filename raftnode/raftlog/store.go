@@ -71,6 +71,11 @@ func (s *Store) loadLog(index uint64, log *raft.Log) (bool, error) {
 	}
 	defer s.shared.exit()
 	key := s.replica.logKey(index)
+	if l := s.shared.segments.Load(); l != nil {
+		if found, err := s.loadFromSegment(l, key, index, log); found {
+			return true, err
+		}
+	}
 	value, closer, err := s.shared.db.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return false, nil
@@ -85,21 +90,60 @@ func (s *Store) loadLog(index uint64, log *raft.Log) (bool, error) {
 	return true, err
 }
 
+// loadFromSegment reports false if the entry is in no segment.
+func (s *Store) loadFromSegment(l *segments, key []byte, index uint64, log *raft.Log) (bool, error) {
+	p, found := l.find(s.replica, index)
+	if !found {
+		return false, nil
+	}
+	stored, err := l.read(p)
+	if now, _ := l.find(s.replica, index); now != p { // a checkpoint has moved it, or it was deleted
+		return false, nil
+	}
+	if err != nil {
+		err = s.shared.failRead(key, err)
+	} else {
+		err = decodeEntry(key, stored, index, log)
+	}
+	if kv.CodeOf(err) == kv.CodeCorrupt {
+		l.distrust(p.segment)
+	}
+	return true, err
+}
+
 // StoreLog implements raft.LogStore.
 func (s *Store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
 // StoreLogs implements raft.LogStore: one batch, on disk when it returns.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
-	return s.ledger.append(logs, func() error {
-		return s.commit(func(b *pebble.Batch) error {
+	return s.ledger.append(logs, func(after run) error {
+		err := s.changeRun(after, logs, func(b *pebble.Batch) error {
 			for _, log := range logs {
 				if err := s.encodeInto(b, log); err != nil {
 					return err
 				}
 			}
 			return nil
-		}, func() { s.shared.cache.put(s.cacheID, logs) })
+		})
+		if err == nil {
+			s.shared.cache.put(s.cacheID, logs)
+		}
+		return err
 	})
+}
+
+// changeRun writes that the log is now a run that ends with logs. Without segments, fill makes the
+// same change in a batch.
+func (s *Store) changeRun(now run, logs []*raft.Log, fill func(*pebble.Batch) error) error {
+	l := s.shared.segments.Load()
+	if l == nil {
+		return s.commit(fill)
+	}
+	if err := s.shared.enter(); err != nil {
+		return err
+	}
+	defer s.shared.exit()
+	return s.shared.write(l, operation{replica: s.replica, run: now, logs: logs})
 }
 
 // encodeInto writes an entry straight into the batch's buffer.
@@ -114,11 +158,11 @@ func (s *Store) encodeInto(b *pebble.Batch, log *raft.Log) error {
 // DeleteRange implements raft.LogStore: entries min to max, both included, on
 // disk when it returns. It must be a prefix or a suffix of the log, or all of it.
 func (s *Store) DeleteRange(min, max uint64) error {
-	return s.ledger.cut(min, max, func(removed run) error {
+	return s.ledger.cut(min, max, func(rest, removed run) error {
 		s.shared.cache.cut(s.cacheID, removed)
-		return s.commit(func(b *pebble.Batch) error {
+		return s.changeRun(rest, nil, func(b *pebble.Batch) error {
 			return b.DeleteRange(s.replica.logKey(removed.first), kv.PrefixEnd(s.replica.logKey(removed.last)), nil)
-		}, nil)
+		})
 	})
 }
 
@@ -136,7 +180,7 @@ func (s *Store) Set(key, value []byte) error {
 				return err
 			}
 			return b.Set(stored, sealValue(stored, value), nil)
-		}, nil)
+		})
 	})
 }
 
@@ -167,8 +211,8 @@ func (s *Store) SetUint64(key []byte, value uint64) error { return setUint64(s, 
 // GetUint64 implements raft.StableStore.
 func (s *Store) GetUint64(key []byte) (uint64, error) { return getUint64(s, key) }
 
-// commit fills and writes one batch, and calls then before Close can proceed.
-func (s *Store) commit(fill func(*pebble.Batch) error, then func()) error {
+// commit fills and writes one batch.
+func (s *Store) commit(fill func(*pebble.Batch) error) error {
 	if err := s.shared.enter(); err != nil {
 		return err
 	}
@@ -179,9 +223,6 @@ func (s *Store) commit(fill func(*pebble.Batch) error, then func()) error {
 	}
 	if err := s.shared.commit(b); err != nil {
 		return err // Pebble may still hold the batch, so it is not closed
-	}
-	if then != nil {
-		then()
 	}
 	if err := b.Close(); err != nil {
 		return s.shared.fail("close batch", err)
