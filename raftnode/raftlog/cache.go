@@ -13,6 +13,9 @@ const (
 	// One entry may use at most 1/cachedShare of the cache: a larger one would evict the tails
 	// of all other shards.
 	cachedShare = 8
+	// cachedTail is how many entries of a store are kept before those of its latest write. Only a
+	// follower that catches up needs older ones.
+	cachedTail = 32
 )
 
 // entryCache holds the newest entries of all stores of a node, because replication and apply
@@ -96,6 +99,9 @@ func (c *entryCache) put(store uint64, logs []*raft.Log) {
 		tail := c.tails[store]
 		tail.push(linkStore, e)
 		c.tails[store] = tail
+	}
+	for e := c.tails[store].oldest; e != nil && e.key.index+cachedTail < logs[0].Index; e = c.tails[store].oldest {
+		c.dropLocked(e)
 	}
 	for c.bytes > c.bytesMax {
 		c.dropLocked(c.byAge.oldest)

@@ -162,22 +162,29 @@ func (f *fencedFile) Write(p []byte) (int, error) {
 	})
 }
 
-// extendBytes is by how much a write-ahead log grows at a time.
-const extendBytes = 128 << 10
+const (
+	pageBytes = 4 << 10
+	// extendBytes is by how much a write-ahead log grows at a time.
+	extendBytes = 32 * pageBytes
+)
 
 // extend makes room for the next n bytes of a write-ahead log, with zeros. A sync then writes
 // nothing but data. If each write made the file longer, each sync would also write the file
-// system's journal, which takes half as long again. A large write gains less than the zeros cost.
+// system's journal, which takes a third longer. Writes of a page or more would take twice the bytes.
 func (f *fencedFile) extend(n int64) error {
 	f.offset += n
-	if f.offset <= f.size || n >= extendBytes/8 {
+	if f.offset <= f.size || n >= pageBytes {
 		f.size = max(f.size, f.offset)
 		return nil
 	}
-	zeros := make([]byte, f.offset+extendBytes-f.size)
-	_, err := f.File.WriteAt(zeros, f.size)
-	f.size += int64(len(zeros))
-	return err
+	// Page by page: Linux caches one large write as a unit, and counts all of it as dirty after each change.
+	for zeros := make([]byte, pageBytes); f.size < f.offset+extendBytes; {
+		n, err := f.File.WriteAt(zeros[f.size%pageBytes:], f.size)
+		if f.size += int64(n); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // WriteAt writes somewhere.

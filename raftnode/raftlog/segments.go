@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -79,12 +80,15 @@ func (l *segments) write(w *writer) error {
 	l.mu.Lock()
 	if l.queue = append(l.queue, w); len(l.queue) > 1 {
 		w.wake = make(chan struct{})
-		l.mu.Unlock()
+	}
+	l.mu.Unlock()
+	if w.wake != nil {
 		if <-w.wake; w.done {
 			return w.err
 		}
-		l.mu.Lock()
 	}
+	runtime.Gosched() // shards that are about to write then share the sync
+	l.mu.Lock()
 	n, size := 1, w.bytes()
 	for ; n < len(l.queue) && !l.queue[n].fresh; n++ {
 		if size += l.queue[n].bytes(); size > frameBytesMax {

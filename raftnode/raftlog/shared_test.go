@@ -222,7 +222,7 @@ func TestNewerLayoutIsRefused(t *testing.T) {
 // TestEntryCacheKeepsItsBound over all shards, serves the tails, and forgets what
 // was cut.
 func TestEntryCacheKeepsItsBound(t *testing.T) {
-	const bound = 64 << 10
+	const bound = 32 << 10
 	db, err := OpenShared(vfs.NewMem(), "logs", Options{EntryCacheBytes: bound, MemTableBytes: 16 << 10})
 	must(t, err)
 	for i := range uint64(300) {
@@ -243,7 +243,7 @@ func TestEntryCacheKeepsItsBound(t *testing.T) {
 	for key := range db.cache.entries {
 		held[kv.ShardID(key.store)]++
 	}
-	if len(held) != 4 || len(db.cache.entries) < 200 {
+	if len(held) != 4 || len(db.cache.entries) != 4*(cachedTail+1) {
 		t.Fatalf("cached per store: %v", held)
 	}
 	for shard := range kv.ShardID(4) {

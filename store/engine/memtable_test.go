@@ -28,7 +28,7 @@ func TestSmallRecordsKeepMemtablesSmall(t *testing.T) {
 	if err := e.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if got := e.Metrics().MemtableBytes; got > memtable/4 {
-		t.Errorf("the memtable has %d MiB, want at most %d", got>>20, memtable/4>>20)
+	if got := e.Metrics().MemtableBytes; got > memtable/8 {
+		t.Errorf("the memtable has %d MiB, want at most %d", got>>20, memtable/8>>20)
 	}
 }

@@ -103,7 +103,7 @@ func orDefault[T int64 | uint64](v, def T) T {
 func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Options {
 	log := &logBridge{log: o.Logger.With("part", "engine"), onFatal: o.OnFatal}
 	opts := &pebble.Options{
-		FS:                          pacedFS{orderedFS{o.FS}, e.pace},
+		FS:                          pacedFS{bufferedFS{orderedFS{o.FS}}, e.pace},
 		Cache:                       cache,
 		DisableWAL:                  true, // the Raft log is the write-ahead log
 		FormatMajorVersion:          formatVersion,
@@ -123,6 +123,10 @@ func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Opt
 	// An ingestion over a memtable then flushes it first, instead of becoming a
 	// flushable that lives only in memory (protocols.md rule 3: data is a prefix of the log).
 	opts.Experimental.DisableIngestAsFlushable = func() bool { return true }
+	// Pebble would collect the older versions of each table in memory, in buffers of 256 KiB for each block.
+	opts.Experimental.SpanPolicyFunc = func([]byte) (pebble.SpanPolicy, []byte, error) {
+		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, nil, nil
+	}
 	for i := range opts.Levels {
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(bloomBitsPerKey)
 		opts.Levels[i].FilterType = pebble.TableFilter
@@ -344,7 +348,8 @@ type iterOpener interface {
 type pebbleIter struct{ *pebble.Iterator }
 
 func newIter(from iterOpener, lower, upper []byte) (Iterator, error) {
-	it, err := from.NewIterWithContext(context.Background(), &pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	// Without the filters of the last level, each put of a new key would read a block, and cache it.
+	it, err := from.NewIterWithContext(context.Background(), &pebble.IterOptions{LowerBound: lower, UpperBound: upper, UseL6Filters: true})
 	if err != nil {
 		return nil, mark(err)
 	}
