@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -149,8 +151,22 @@ func New(opts Options) *Server {
 		ConnContext:       s.withPlace,
 		ConnState:         s.onState,
 		ErrorLog:          slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
-	}, h1.Options{Prefix: keyPrefix, TLS: opts.TLS, Logger: opts.Logger, CloseGrace: l.CloseGrace, Admit: s.admitOrRefuse})
+	}, h1.Options{Prefix: keyPrefix, Also: accompaniesKeys, TLS: opts.TLS, Logger: opts.Logger, CloseGrace: l.CloseGrace, Admit: s.admitOrRefuse})
 	return s
+}
+
+// accompaniesKeys reports whether a request is one that busy clients send between those for keys, and
+// has no streamed response. In net/http it would also slow down all later requests of its connection.
+func accompaniesKeys(r *http.Request) bool {
+	switch path, _, _ := strings.Cut(r.RequestURI, "?"); path {
+	case "/v1/txn", "/v1/query":
+		return r.Method == http.MethodPost
+	case "/v1/nodes", "/v1/shards", "/v1/tokens/self":
+		return r.Method == http.MethodGet
+	case "/v1/kv":
+		return r.Method == http.MethodGet && slices.Equal(r.Header["Accept"], headerJSON)
+	}
+	return false
 }
 
 // newGateway returns a gateway for this server alone.

@@ -73,6 +73,12 @@ func script(rnd *rand.Rand) (text []byte, methods []string) {
 			fields = strings.ReplaceAll(fields, "\r\n", "\n")
 		case 8:
 			fields = ""
+		case 9, 10:
+			method, target, body = "POST", pick("/v1/txn", "/v1/query", "/v1/txn?x=1"), pick(`{"gets":["a"]}`, `{"then":[{"op":"get","key":"a"}]}`, "{", "")
+			length = fmt.Sprintf("Content-Length: %d\r\n", len(body))
+		case 11, 12:
+			target = pick("/v1/kv", "/v1/kv?prefix=a", "/v1/kv?limit=x", "/v1/tokens/self", "/v1/shards")
+			fields += "Accept: application/json\r\n"
 		}
 		methods = append(methods, method)
 		b.WriteString(method + " " + target + " " + proto + "\r\n" + fields + length + "\r\n" + body)

@@ -13,7 +13,7 @@ import (
 )
 
 func newRequest() *request {
-	return &request{prefix: "/v1/kv/", http: &http.Request{Header: http.Header{}}}
+	return &request{prefix: "/v1/kv/", also: func(r *http.Request) bool { return r.Method == http.MethodPost }, http: &http.Request{Header: http.Header{}}}
 }
 
 // Whatever comes, the parser does not panic, and does not wait for more of what can

@@ -27,8 +27,9 @@ const (
 
 // request is one request, parsed into memory that the next one reuses.
 type request struct {
-	prefix string        // of the paths of plain requests
-	http   *http.Request // made once; its fields are set anew
+	prefix string                   // of the paths of plain requests
+	also   func(*http.Request) bool // see Options.Also
+	http   *http.Request            // made once; its fields are set anew
 	values [fieldsMax]string
 	fields int
 	host   bool // a Host line was seen
@@ -65,8 +66,8 @@ var fieldsOfOthers = map[string]bool{
 // parse parses the request at the beginning of b into r. A whole request is n bytes long;
 // its body aliases b.
 //
-// It accepts only requests that can be read in one way: one of five methods on a path
-// below the prefix or a probe, HTTP/1.1, lines that end with CR LF and hold printable ASCII, one Host,
+// It accepts only requests that can be read in one way: one of five methods on a chosen
+// path, HTTP/1.1, lines that end with CR LF and hold printable ASCII, one Host,
 // at most one Content-Length of digits. It never decides that a request is bad.
 func (r *request) parse(b []byte) (n int, v verdict) {
 	end := bytes.Index(b, []byte("\r\n\r\n"))
@@ -81,7 +82,7 @@ func (r *request) parse(b []byte) (n int, v verdict) {
 	}
 	text := string(b[:end+2]) // every line ends with CR LF
 	line, rest, _ := strings.Cut(text, "\r\n")
-	if !r.requestLine(line) || !r.header(rest) {
+	if !r.requestLine(line) || !r.header(rest) || !r.chosen() {
 		return 0, notPlain
 	}
 	end += 4
@@ -112,14 +113,17 @@ func mayBecomePlain(b []byte, prefix string) bool {
 
 var methods = [...]string{http.MethodGet, http.MethodPut, http.MethodHead, http.MethodDelete, http.MethodPost}
 
-// isProbe reports whether a request is the one with which clients verify and measure a connection
-// before they use it for keys.
-func isProbe(method, target string) bool { return method == http.MethodGet && target == "/livez" }
+// chosen reports whether the options name the request. Clients verify and measure a connection with
+// /livez before they use it for keys.
+func (r *request) chosen() bool {
+	target := r.http.RequestURI
+	return strings.HasPrefix(target, r.prefix) || r.http.Method == http.MethodGet && target == "/livez" || r.also != nil && r.also(r.http)
+}
 
 func (r *request) requestLine(line string) bool {
 	method, rest, _ := strings.Cut(line, " ")
 	target, proto, ok := strings.Cut(rest, " ")
-	if !ok || proto != "HTTP/1.1" || !strings.HasPrefix(target, r.prefix) && !isProbe(method, target) || !printable(target) {
+	if !ok || proto != "HTTP/1.1" || !strings.HasPrefix(target, "/") || !printable(target) {
 		return false
 	}
 	known := false

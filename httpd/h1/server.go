@@ -1,4 +1,4 @@
-// Package h1 serves HTTP. Plain requests below one path prefix over HTTP/1.1 are parsed
+// Package h1 serves HTTP. Plain requests for chosen paths over HTTP/1.1 are parsed
 // and answered by this package, everything else by net/http.
 //
 // net/http spends more on such a request than the rest of a node on answering a read: it
@@ -27,6 +27,10 @@ type Options struct {
 	Prefix string      // of the paths that this package serves by itself
 	TLS    *tls.Config // nil: none. For HTTP/2 it has to offer "h2"
 	Logger *slog.Logger
+
+	// Also reports whether this package serves a request outside of Prefix. Its handler must not
+	// stream the response. Optional.
+	Also func(*http.Request) bool
 
 	// CloseGrace is how long a request goes on after its client has closed the connection.
 	// The client may have closed its sending half alone and still read the answer.
