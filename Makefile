@@ -9,8 +9,9 @@ LDFLAGS := -s -w -X main.release=$(VERSION)
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
+# With gRPC's tracing pages, the linker would keep every unused method: 8 MB of the binary.
 build: ## bin/quorate, one static binary
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/quorate ./cmd/quorate
+	CGO_ENABLED=0 $(GO) build -trimpath -tags grpcnotrace -ldflags '$(LDFLAGS)' -o bin/quorate ./cmd/quorate
 
 release: ## dist/: archives for Linux and macOS, .deb, .rpm and checksums
 	./scripts/release.sh '$(VERSION)'

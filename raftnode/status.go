@@ -6,6 +6,14 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
+// Failure returns why the replica has stopped for good, "" if it has not. It is cheaper than Status.
+func (r *Replica) Failure() string {
+	if cause := r.failure.Load(); cause != nil && !r.gone() {
+		return (*cause).Error()
+	}
+	return ""
+}
+
 // Status returns the replica's view of itself and its shard.
 func (r *Replica) Status() kv.ReplicaStatus {
 	s := kv.ReplicaStatus{
@@ -14,9 +22,7 @@ func (r *Replica) Status() kv.ReplicaStatus {
 		Members:      append([]kv.Member(nil), r.members()...),
 		AppliedIndex: r.machine.Applied().Index,
 		Received:     r.received.Load(),
-	}
-	if cause := r.failure.Load(); cause != nil && !r.gone() {
-		s.Failure = (*cause).Error()
+		Failure:      r.Failure(),
 	}
 	s.Problem = r.problem()
 	inst := r.inst.Load()

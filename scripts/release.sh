@@ -20,7 +20,7 @@ package_version() {
 
 # build OS ARCH FILE
 build() {
-  CGO_ENABLED=0 GOOS=$1 GOARCH=$2 go build -trimpath -ldflags "-s -w -X main.release=$version" -o "$3" ./cmd/quorate
+  CGO_ENABLED=0 GOOS=$1 GOARCH=$2 go build -trimpath -tags grpcnotrace -ldflags "-s -w -X main.release=$version" -o "$3" ./cmd/quorate
 }
 
 umask 022

@@ -36,7 +36,7 @@ type health struct {
 // Live returns nil unless a replica has failed for good.
 func (h health) Live() error {
 	for _, r := range h.node.host.Replicas() {
-		if failure := r.Status().Failure; failure != "" {
+		if failure := r.Failure(); failure != "" {
 			return fmt.Errorf("replica %s has stopped: %s", r.ID(), failure)
 		}
 	}

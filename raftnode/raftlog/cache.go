@@ -12,7 +12,7 @@ const (
 	cachedOverheadBytes = 200
 	// One entry may use at most 1/cachedShare of the cache: a larger one would evict the tails
 	// of all other shards.
-	cachedShare = 8
+	cachedShare = 4
 	// cachedTail is how many entries of a store are kept before those of its latest write. Only a
 	// follower that catches up needs older ones.
 	cachedTail = 32
