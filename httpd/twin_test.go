@@ -242,3 +242,27 @@ func TestShutdownEndsFastConnections(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A client's fetch of the shard map, or a transaction, must not slow down its later requests.
+func TestConnectionStaysFast(t *testing.T) {
+	r := newRig(t)
+	var fast atomic.Bool
+	r.data.fail = func(ctx context.Context, _ string) error {
+		fast.Store(ctx.Value(http.ServerContextKey) == nil) // which net/http sets
+		return nil
+	}
+	for request, stays := range map[string]bool{
+		"GET /v1/shards":                           true,
+		"GET /v1/nodes":                            true,
+		"POST /v1/txn":                             true,
+		"GET /v1/kv?prefix=a application/json":     true,
+		"GET /v1/kv?prefix=a application/x-ndjson": false, // is streamed
+	} {
+		parts := strings.Fields(request + " */*")
+		c := r.dial()
+		c.write(fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nAccept: %s\r\n\r\n", parts[0], parts[1], parts[2])).answer(parts[0])
+		if c.write("GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n").answer("GET"); fast.Load() != stays {
+			t.Errorf("after %s, package h1 serves the connection: %t", request, !stays)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/raftnode/peer"
+	"github.com/quorate-db/quorate/raftnode/raftlog"
 )
 
 func TestOlderMembers(t *testing.T) {
@@ -22,12 +23,16 @@ func TestOlderMembers(t *testing.T) {
 		{kv.Level2, kv.Level2, false, false},
 		{kv.Level3, kv.Level3, true, false},
 	} {
-		id, err := openIdentity(vfs.NewMem(), "")
+		fs := vfs.NewMem()
+		id, err := openIdentity(fs, "")
 		if err != nil {
 			t.Fatal(err)
 		}
 		n := &Node{identity: id, machine: meta.NewMachine(), fatal: make(chan error, 1)}
 		id.die = n.die
+		if n.raftLog, err = raftlog.OpenShared(fs, "log", raftlog.Options{}); err != nil {
+			t.Fatal(err)
+		}
 		if err := errors.Join(id.raiseLevel(tc.stored), id.admit(peer.PeerInfo{Protocol: peer.ProtocolFirst + 1})); err != nil {
 			t.Fatal(err)
 		}
@@ -37,6 +42,13 @@ func TestOlderMembers(t *testing.T) {
 		}
 		if ends := len(n.fatal) > 0 && errors.Is(<-n.fatal, errMixed); refused != tc.refused || ends != tc.ends {
 			t.Errorf("%+v: refused %t, ends %t", tc, refused, ends)
+		}
+		// An older release could not open segments.
+		if segments := exists(fs, "log/segment-000000000001.log"); segments != (tc.learned >= kv.Level3) {
+			t.Errorf("%+v: the log has segments: %t", tc, segments)
+		}
+		if err := n.raftLog.Close(); err != nil {
+			t.Fatal(err)
 		}
 	}
 }

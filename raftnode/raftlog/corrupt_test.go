@@ -85,14 +85,14 @@ func readFile(t *testing.T, fs vfs.FS, name string) []byte {
 	return data
 }
 
-// file returns the name of a non-empty file.
+// file returns the name of the newest file of a kind.
 func (r *rot) file(t *testing.T, suffix string) string {
 	names, err := r.disk.List("logs")
 	must(t, err)
-	found, most := "", 0
+	found := ""
 	for _, n := range names {
-		if size := len(readFile(t, r.disk, "logs/"+n)); strings.HasSuffix(n, suffix) && size > most {
-			found, most = n, size
+		if strings.HasSuffix(n, suffix) {
+			found = max(found, n)
 		}
 	}
 	if found == "" {

@@ -1,8 +1,9 @@
 // Package raftlog stores the durable state of Raft: the log and the stable values (term, vote)
 // of a node's replicas, and the records of which replicas the node holds.
 //
-// There are two kinds of store behind the same contract. Shared is one synced Pebble database
-// for all data shards of a node, so that one disk sync serves every shard that is writing. Bolt
+// There are two kinds of store behind the same contract. Shared holds all data shards of a
+// node, so that one disk sync serves every shard that is writing. It begins as a synced Pebble
+// database; after UseSegments it writes to segment files, and Pebble holds only checkpoints. Bolt
 // is one raft-boltdb file per replica, for the meta shard. Guard wraps either with a write
 // deadline.
 //
@@ -24,6 +25,6 @@
 //
 // Locks, in the order in which they may be taken: recordSet.writing, Shared.stores,
 // Shared.life; recordSet.writing, ledger.writing, ledger.mu or recordSet.mu or entryCache.mu or
-// Shared.life. fence.mu comes last. The turns (…writing) are held during syncs, the mutexes
-// only briefly.
+// Shared.life. segments.mu and fence.mu come last. The turns (…writing) are held during syncs,
+// the mutexes only briefly.
 package raftlog
