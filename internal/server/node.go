@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,6 +50,8 @@ type World struct {
 	// BeforeLogWrite, if not nil, is called before each write to the shared Raft log. A
 	// simulated disk waits in it.
 	BeforeLogWrite func()
+	// LogSegmentBytes is the size of the log's segments; 0 = one that suits the disk.
+	LogSegmentBytes int64
 }
 
 // Node is one running node without its HTTP server.
@@ -216,7 +219,7 @@ func (n *Node) openStorage() error {
 		EntryCacheBytes: memory.logEntries,
 		BlockCacheBytes: memory.logBlocks,
 		MemTableBytes:   memory.logMemtable,
-		SegmentBytes:    reserve.logBudget().Usual / 8,
+		SegmentBytes:    cmp.Or(n.world.LogSegmentBytes, reserve.logBudget().Usual/8),
 		BeforeCommit:    n.world.BeforeLogWrite,
 		Logger:          n.log,
 		OnFatal:         func(err error) { n.die(fmt.Errorf("raft log: %w", err)) },

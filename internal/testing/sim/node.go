@@ -129,6 +129,8 @@ func (n *Node) Start() error {
 		Logger:         slog.New(lateHandler{Handler: n.c.config.Logger.Handler(), late: &n.c.late}).With("process", n.name),
 		Timing:         raftnode.Timing{SnapshotEntries: 512, TrailingEntries: n.c.config.LogKept},
 		Hooks:          server.Hooks{Raft: n.c.watch.hooks(n.c), Placement: placement.Hooks{OnStep: n.c.watch.step}},
+
+		LogSegmentBytes: 64 << 10, // so that every run retires and reuses segments
 	})
 	if err != nil {
 		return fmt.Errorf("start %s: %w", n.name, err)
