@@ -36,7 +36,7 @@ import (
 
 // TestFixturesOpen starts the recorded clusters with today's code, a second after they stopped.
 func TestFixturesOpen(t *testing.T) {
-	for name, level := range map[string]kv.Level{"format1": kv.LevelNewest, "format2": kv.Level2, "format3": kv.Level3} {
+	for name, level := range map[string]kv.Level{"format1": kv.LevelNewest, "format2": kv.Level2, "format3": kv.Level3, "format3-segments": kv.Level3} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := openFixture(t, name)
