@@ -161,7 +161,7 @@ func accompaniesKeys(r *http.Request) bool {
 	switch path, _, _ := strings.Cut(r.RequestURI, "?"); path {
 	case "/v1/txn", "/v1/query":
 		return r.Method == http.MethodPost
-	case "/v1/nodes", "/v1/shards", "/v1/tokens/self":
+	case "/livez", "/v1/nodes", "/v1/shards", "/v1/tokens/self":
 		return r.Method == http.MethodGet
 	case "/v1/kv":
 		return r.Method == http.MethodGet && slices.Equal(r.Header["Accept"], headerJSON)

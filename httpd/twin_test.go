@@ -253,6 +253,7 @@ func TestConnectionStaysFast(t *testing.T) {
 	}
 	for request, stays := range map[string]bool{
 		"GET /v1/shards":                           true,
+		"GET /livez":                               true,
 		"GET /v1/nodes":                            true,
 		"POST /v1/txn":                             true,
 		"GET /v1/kv?prefix=a application/json":     true,

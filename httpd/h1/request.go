@@ -113,11 +113,9 @@ func mayBecomePlain(b []byte, prefix string) bool {
 
 var methods = [...]string{http.MethodGet, http.MethodPut, http.MethodHead, http.MethodDelete, http.MethodPost}
 
-// chosen reports whether the options name the request. Clients verify and measure a connection with
-// /livez before they use it for keys.
+// chosen reports whether the options name the request.
 func (r *request) chosen() bool {
-	target := r.http.RequestURI
-	return strings.HasPrefix(target, r.prefix) || r.http.Method == http.MethodGet && target == "/livez" || r.also != nil && r.also(r.http)
+	return strings.HasPrefix(r.http.RequestURI, r.prefix) || r.also != nil && r.also(r.http)
 }
 
 func (r *request) requestLine(line string) bool {

@@ -3,7 +3,6 @@ package raftlog
 import (
 	"bytes"
 	"encoding/binary"
-	"hash/crc32"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -70,9 +69,7 @@ type frame struct {
 func (f frame) bytes() int { return frameHeaderBytes + len(f.entries) + len(f.directory) }
 
 // whole reports whether the entries match their checksum too.
-func (f frame) whole() bool { return crc(f.entries) == f.entriesSum }
-
-func crc(data []byte) uint32 { return crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)) }
+func (f frame) whole() bool { return checksum(nil, f.entries) == f.entriesSum }
 
 // frameEncoder reuses its buffers from one frame to the next.
 type frameEncoder struct{ data, directory []byte }
@@ -102,10 +99,10 @@ func (e *frameEncoder) encode(stamp uint64, previous uint32, ops []*operation) (
 	}
 	entries := data[frameHeaderBytes:]
 	header := binary.LittleEndian.AppendUint64(data[:0], stamp)
-	for _, v := range [...]uint32{previous, uint32(len(entries)), uint32(len(directory)), crc(entries), crc(directory)} {
+	for _, v := range [...]uint32{previous, uint32(len(entries)), uint32(len(directory)), checksum(nil, entries), checksum(nil, directory)} {
 		header = binary.LittleEndian.AppendUint32(header, v)
 	}
-	binary.LittleEndian.PutUint32(data[len(header):], crc(header))
+	binary.LittleEndian.PutUint32(data[len(header):], checksum(nil, header))
 	e.data, e.directory = append(data, directory...), directory
 	return e.data, e.directory
 }
@@ -121,7 +118,7 @@ func appendUvarints(out []byte, values ...uint64) []byte {
 // header with that stamp.
 func readHeader(data []byte, stamp uint64) (previous uint32, ok bool) {
 	const summed = frameHeaderBytes - checksumBytes
-	if len(data) < frameHeaderBytes || binary.LittleEndian.Uint64(data) != stamp || crc(data[:summed]) != binary.LittleEndian.Uint32(data[summed:]) {
+	if len(data) < frameHeaderBytes || binary.LittleEndian.Uint64(data) != stamp || checksum(nil, data[:summed]) != binary.LittleEndian.Uint32(data[summed:]) {
 		return 0, false
 	}
 	return binary.LittleEndian.Uint32(data[8:]), true
@@ -138,7 +135,7 @@ func readFrame(data []byte, stamp uint64) (f frame, ok bool) {
 		return frame{}, false
 	}
 	f.entries, f.directory, f.entriesSum = rest[:entries], rest[entries:entries+directory], field(20)
-	return f, crc(f.directory) == field(24)
+	return f, checksum(nil, f.directory) == field(24)
 }
 
 // findHeader returns the offset of the first header in data with a stamp, -1 if there is none.

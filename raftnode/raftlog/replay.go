@@ -165,11 +165,13 @@ func (l *segments) replay(file segmentFile) error {
 		}
 		last, at = at, at+f.bytes()
 	}
-	switch later := findHeader(data[min(at+1, len(data)):], stamp); {
-	case closed && at != end:
-		return l.corrupt(file.number, "it can be read up to byte %d, but was synced up to %d", at, end)
-	case closed:
+	if closed {
+		if at != end {
+			return l.corrupt(file.number, "it can be read up to byte %d, but was synced up to %d", at, end)
+		}
 		return nil
+	}
+	switch later := findHeader(data[min(at+1, len(data)):], stamp); {
 	case later >= 0:
 		return l.corrupt(file.number, "it can be read up to byte %d, but the frame at byte %d proves that more was synced", at, at+1+later)
 	case file.number+1 < newest:
