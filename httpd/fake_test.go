@@ -50,6 +50,13 @@ func newFakeData() *fakeData {
 	return &fakeData{items: map[string]*kvpb.Item{}, seen: map[[2]uint64]*remembered{}, version: 1 << 60}
 }
 
+// settle lets a test read the fields that a request has written. The race detector takes a write to a
+// socket for synchronisation, but not the writev that sends large answers.
+func (d *fakeData) settle() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+}
+
 func (d *fakeData) check(ctx context.Context, method string) error {
 	if d.fail == nil {
 		return nil
@@ -83,6 +90,8 @@ func (d *fakeData) MultiGet(ctx context.Context, keys [][]byte, o kv.ReadOptions
 		}
 		out = append(out, r)
 	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	d.gets = append(d.gets, len(keys))
 	return out, nil
 }

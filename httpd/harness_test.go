@@ -120,6 +120,7 @@ func (r *rig) send(req *http.Request, body string, headers ...string) answer {
 	if err != nil {
 		r.t.Fatalf("%s %.80s: %v", req.Method, req.URL, err)
 	}
+	r.data.settle()
 	a := answer{resp.StatusCode, resp.Header, string(b)}
 	r.validate(req, body, resp, b)
 	return a
