@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -166,6 +167,50 @@ func TestPipelineHoldsBackWhatTellsNothing(t *testing.T) {
 			t.Errorf("commit indexes in the order of sending: %v", commits)
 		}
 	})
+}
+
+// Delayed appends leave as soon as they fill the window. While it transfers leadership, the library
+// sends empty ones without a pause, and refuses writes until the last has entered.
+func TestPipelineWaitsForNoHeldMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mesh := &sentMesh{}
+		g := newGatherer(mesh, testGather)
+		tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: g, mute: new(atomic.Int32), stop: make(chan struct{})}
+		defer close(tr.stop)
+		p := newPipeline(tr, testEnvelope)
+		go func() {
+			for range pipelineWindow + 1 {
+				_, _ = p.AppendEntries(&raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 5, PrevLogTerm: 3}, &raft.AppendEntriesResponse{})
+			}
+		}()
+		synctest.Wait()
+		if len(mesh.sent) != pipelineWindow {
+			t.Errorf("%d messages were sent while the next waits for room, want %d", len(mesh.sent), pipelineWindow)
+		}
+	})
+}
+
+// The library takes the latest answer for the end of the follower's log.
+func TestPipelineDropsOvertakenAnswers(t *testing.T) {
+	mesh := &sentMesh{}
+	tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: newGatherer(mesh, testGather), mute: new(atomic.Int32)}
+	p := newPipeline(tr, testEnvelope)
+	for index := uint64(6); index <= 9; index++ {
+		m := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: index - 1, PrevLogTerm: 3, Entries: []*raft.Log{{Index: index, Term: 3}}}
+		if _, err := p.AppendEntries(m, &raft.AppendEntriesResponse{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, index := range []int{8, 6, 9, 7} { // the failure of entry 7 still counts
+		mesh.done[index-6](encodeAppendResponse(&raft.AppendEntriesResponse{Term: 3, Success: index != 7}), nil)
+	}
+	var got []uint64
+	for len(p.Consumer()) > 0 {
+		got = append(got, (<-p.Consumer()).Request().Entries[0].Index)
+	}
+	if !slices.Equal(got, []uint64{8, 9, 7}) || p.inFlight != 0 {
+		t.Errorf("the library saw the answers for %v, and %d are in flight", got, p.inFlight)
+	}
 }
 
 // TestCommitIndexIsOfTheMessage: a follower may have other entries after those of a message, and must not take

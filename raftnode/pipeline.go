@@ -30,10 +30,11 @@ type pipeline struct {
 	room    chan struct{} // holds one when something left the window
 	sent    uint64        // the newest commit index that was sent; owned by the sending goroutine
 
-	mu       sync.Mutex
-	inFlight int
-	bytes    int
-	failed   bool
+	mu           sync.Mutex
+	inFlight     int
+	bytes        int
+	failed       bool
+	acknowledged uint64 // the newest entry that the follower has confirmed
 }
 
 func newPipeline(t *transport, e envelope) *pipeline {
@@ -90,16 +91,9 @@ func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, resp *raft.Append
 		if err != nil {
 			*resp = raft.AppendEntriesResponse{} // not a success
 		}
-		p.leave(len(req), err)
 		f.err = err
 		close(f.done)
-		select {
-		case p.answers <- f:
-		default:
-			// The library has stopped reading, or is so far behind that it must start over: it
-			// must not mistake this answer for another.
-			p.fail()
-		}
+		p.leave(len(req), f)
 	})
 	return f, nil
 }
@@ -131,6 +125,9 @@ func (p *pipeline) enter(bytes int) error {
 			return nil
 		}
 		p.mu.Unlock()
+		// Delayed appends may fill the window: the library sends them in a loop while it transfers
+		// leadership, and refuses writes meanwhile.
+		p.t.gather.flush(p.e.to.Node)
 		select {
 		case <-p.room:
 		case <-p.t.stop:
@@ -139,13 +136,30 @@ func (p *pipeline) enter(bytes int) error {
 	}
 }
 
-func (p *pipeline) leave(bytes int, err error) {
+// leave makes room, and passes an answer on to the library.
+func (p *pipeline) leave(bytes int, f *appendFuture) {
+	defer p.signal()
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.inFlight--
 	p.bytes -= bytes
-	p.failed = p.failed || err != nil
-	p.mu.Unlock()
-	p.signal()
+	p.failed = p.failed || f.err != nil
+	if n := len(f.req.Entries); n > 0 && f.resp.Success {
+		last := f.req.Entries[n-1].Index
+		if last < p.acknowledged {
+			// It was overtaken. The library would forget that the follower has the later entries,
+			// and a transfer of leadership would wait for them in vain.
+			return
+		}
+		p.acknowledged = last
+	}
+	select {
+	case p.answers <- f:
+	default:
+		// The library has stopped reading, or is so far behind that it must start over: it
+		// must not mistake this answer for another.
+		p.failed = true
+	}
 }
 
 func (p *pipeline) fail() {

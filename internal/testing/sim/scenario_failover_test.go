@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/testing/simnet"
@@ -15,6 +16,7 @@ import (
 // A node fails at each step of a split and of a merge, in each of its roles. Failover may take no longer
 // than at other times.
 func init() {
+	scenarios = append(scenarios, scenario{"leader-moves-under-load", Config{Shards: 1}, movesUnderLoad})
 	config := Config{Shards: 2, ChangeEvery: time.Second}
 	merging := func(stage metapb.MergeStage) func(*meta.State) bool {
 		return func(s *meta.State) bool { m := s.Merge(onlyShard); return m != nil && m.Stage >= stage }
@@ -75,4 +77,28 @@ func failDuring(s *stage, step reshaping, leads kv.ShardID, paused bool) {
 	}
 	time.Sleep(12 * time.Second)
 	s.endTraffic(t, began)
+}
+
+// movesUnderLoad: a planned change of leaders takes a few round trips, although entries are in flight.
+func movesUnderLoad(s *stage) {
+	time.Sleep(6 * time.Second) // the planner balances the leaders
+	for round := range 100 {
+		time.Sleep(rand.N(200 * time.Millisecond))
+		leader, others := s.leader()
+		var writers sync.WaitGroup
+		for i, n := range s.nodes {
+			writers.Go(func() {
+				for j := range 4 {
+					began := s.now()
+					err := s.writeTo(n, i%s.config.Groups, fmt.Sprint("moving-", round, "-", i, "-", j), 10*time.Second)
+					if took := s.now() - began; err != nil || took > 100*time.Millisecond {
+						s.watch.violation("a write through %s took %s: %v", n.name, took, err)
+					}
+				}
+			})
+		}
+		time.Sleep(rand.N(5 * time.Millisecond))
+		s.expect(s.replica(leader).Transfer(context.Background(), s.replica(others[0]).ID()))
+		writers.Wait()
+	}
 }
