@@ -128,6 +128,13 @@ func (s *Server) runBatch(x *exchange) error {
 	if len(results) != len(txns) {
 		return kv.Errorf(kv.CodeInternal, kv.OutcomeUnknown, "a batch of %d operations was answered with %d results", len(txns), len(results))
 	}
+	served := make([]kv.Served, 0, len(results))
+	for i := range results {
+		if results[i].Err == nil {
+			served = append(served, results[i].Written.Served)
+		}
+	}
+	x.servedBy(served, "")
 	b := x.buf[:0]
 	if f == formatJSON {
 		b = append(b, `{"results":[`...)

@@ -166,6 +166,9 @@ func TestBatch(t *testing.T) {
 		`{"op":"put","key":"old","value":"3","if_absent":true}`, `{"op":"add","key":"text","delta":"1"}`, `{"op":"add","key":"n","delta":"4"}`, `{"op":"delete","key":"new","if_match":"*"}`, `{"op":"put","key":"z","value":"","if_absent":false}`,
 		`{"op":"touch","key":"old","ttl":"1m","if_match":"*"}`, `{"op":"touch","key":"none","ttl":"1m"}`}
 	a := r.want(r.do("POST", "/v1/batch", `{"ops":[`+strings.Join(ops, ",")+`]}`, asJSON...), 200)
+	if a.header.Get("Quorate-Shard") != testShard.String() || a.header.Get("Quorate-Served-By") != testNode.String() || a.header.Get("Quorate-Consistency") != "" {
+		t.Errorf("headers %v", a.header)
+	}
 	var got struct {
 		Results []struct {
 			Status        int

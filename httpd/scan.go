@@ -204,8 +204,8 @@ func (x *exchange) nextLink(cursor string) string {
 	return "</v1/kv?" + v.Encode() + `>; rel="next"`
 }
 
-// servedBy writes the shards and nodes that answered a read of several shards, each
-// once, and the weakest consistency.
+// servedBy writes the shards and nodes that answered a request for several shards, each
+// once. For a read, which has asked for a consistency, it adds the weakest one.
 func (x *exchange) servedBy(served []kv.Served, asked kv.Consistency) {
 	if len(served) == 0 {
 		return
@@ -233,6 +233,9 @@ func (x *exchange) servedBy(served []kv.Served, asked kv.Consistency) {
 	}
 	if len(nodes) <= headerValueMax {
 		h[headerServedBy] = []string{string(nodes[2:])}
+	}
+	if asked == "" {
+		return
 	}
 	h[headerConsistency] = []string{string(weakest)}
 	if asked != weakest {

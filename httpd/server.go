@@ -159,7 +159,7 @@ func New(opts Options) *Server {
 // has no streamed response. In net/http it would also slow down all later requests of its connection.
 func accompaniesKeys(r *http.Request) bool {
 	switch path, _, _ := strings.Cut(r.RequestURI, "?"); path {
-	case "/v1/txn", "/v1/query":
+	case "/v1/txn", "/v1/query", "/v1/batch":
 		return r.Method == http.MethodPost
 	case "/livez", "/v1/nodes", "/v1/shards", "/v1/tokens/self":
 		return r.Method == http.MethodGet

@@ -74,7 +74,7 @@ func script(rnd *rand.Rand) (text []byte, methods []string) {
 		case 8:
 			fields = ""
 		case 9, 10:
-			method, target, body = "POST", pick("/v1/txn", "/v1/query", "/v1/txn?x=1"), pick(`{"gets":["a"]}`, `{"then":[{"op":"get","key":"a"}]}`, "{", "")
+			method, target, body = "POST", pick("/v1/txn", "/v1/query", "/v1/batch", "/v1/txn?x=1"), pick(`{"gets":["a"]}`, `{"ops":[{"op":"delete","key":"a"}]}`, `{"then":[{"op":"get","key":"a"}]}`, "{", "")
 			length = fmt.Sprintf("Content-Length: %d\r\n", len(body))
 		case 11, 12:
 			target = pick("/v1/kv", "/v1/kv?prefix=a", "/v1/kv?limit=x", "/v1/tokens/self", "/v1/shards")
