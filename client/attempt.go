@@ -80,9 +80,12 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 		if routed {
 			c.routes.observe(ep, req, &resp, err, now)
 		}
-		if err == nil && resp.ok() {
-			ep.works()
-			return resp, nil
+		var failure *Error
+		if err == nil {
+			if failure = req.failure(&resp); failure == nil {
+				ep.works()
+				return resp, nil
+			}
 		}
 		if te, ok := err.(*transportError); ok && te.unsent && ep.own != nil {
 			st.attemptsMax++ // an address that the caller has not given costs it no attempt
@@ -93,11 +96,11 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 		lost := max(now.Sub(began)-req.wait, 0)
 		again := false
 		if err == nil {
-			again = c.answered(&st, ep, &resp, now, lost)
+			again = c.answered(&st, ep, &resp, failure, now, lost)
 		} else {
 			again = c.unanswered(ctx, &st, ep, err, now, lost)
 		}
-		if !again || !c.wait(ctx, &st, now) {
+		if !again || req.parts != nil && !st.unknown || !c.wait(ctx, &st, now) {
 			return response{}, st.final()
 		}
 		now = time.Now()
@@ -160,8 +163,7 @@ func (c *Client) schedule(st *call, now time.Time) schedule {
 
 // answered handles an answer that is not a success and reports whether to try again. lost is
 // how long the attempt took.
-func (c *Client) answered(st *call, ep *endpoint, resp *response, now time.Time, lost time.Duration) bool {
-	e := decodeProblem(resp.status, resp.body, st.req.read)
+func (c *Client) answered(st *call, ep *endpoint, resp *response, e *Error, now time.Time, lost time.Duration) bool {
 	if e.Version == 0 && e.Code == kv.CodeConditionFailed {
 		e.Version = resp.version
 	}

@@ -12,8 +12,9 @@ type Client struct {
 	endpoints *endpointSet
 	transport *transport
 	routes    *routes // nil if the client does not follow the shard map
-	combiner  combiner
 	calls     atomic.Int64
+
+	gets, puts atomic.Int32 // the calls under way that could be combined
 
 	life   context.Context // ends with Close
 	end    context.CancelFunc
@@ -35,7 +36,6 @@ func New(cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{cfg: cfg, endpoints: set}
-	c.combiner.open = map[*leader]*getGroup{}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.transport = newTransport(cfg)
 	if cfg.RouteToLeader || !cfg.EndpointsOnly && cfg.Transport == nil {

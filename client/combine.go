@@ -2,158 +2,193 @@ package client
 
 import (
 	"context"
-	"net/http"
 	"runtime"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
 )
 
 const (
-	// combineFrom is the number of concurrent gets from which they are combined.
+	// combineFrom is the number of concurrent gets, or puts, from which they are combined.
 	combineFrom = 32
 	// combineKeys is the most keys in one request. A node reads so many of one shard in one step.
 	combineKeys = 16
-	// combineBytes is the average size of values up to which combining pays.
-	combineBytes = 4 << 10
-	// combineTimeout, plus twice the usual time of a query, is how long one key can delay the others, as
-	// by a lock.
-	combineTimeout = 250 * time.Millisecond
-	// combinePause is how long gets go alone after a request that failed or was large.
+	// combineDelay bounds how long a group waits for the one before it, and how much the deadlines
+	// of its puts differ.
+	combineDelay = 250 * time.Millisecond
+	// combineLeft is the least time that a call must have, so that it can still go alone afterwards.
+	combineLeft = 4 * combineDelay
+	// combinePause is how long the calls of a lane go alone after a request that failed or was large.
 	combinePause = time.Second
 )
 
-// combiner sends concurrent linearizable gets of one shard as one query. A get joins a group only
-// before that is sent, so its result is from a moment within its call. If the query fails, each get
-// is sent alone and has its own outcome.
-type combiner struct {
-	gets        atomic.Int32 // under way
-	pausedUntil atomic.Int64 // Unix nanoseconds
-	slowest     atomic.Int64 // the time.Duration of slow queries lately: busy nodes need combining most
-
-	mu   sync.Mutex
-	open map[*leader]*getGroup // by the shard's entry in a routeTable
+// lanes are those of one shard, for as long as it keeps its leader.
+type lanes struct {
+	gets lane[Item]
+	puts lane[PutResult]
 }
 
-type getGroup struct {
-	keys []string
-	done chan struct{} // closed when the rest is set
-
-	items    []*Item // nil if the gets must go alone; an element is nil if its key does not exist
-	served   Served
-	endpoint string
+// lane sends concurrent calls of one kind for one shard in groups. A call joins a group only before that
+// is sent, so it takes effect at a moment within the call. One that the group does not answer goes alone.
+//
+// Where requests queue, a group waits for the one before it, and grows meanwhile. Elsewhere it
+// leaves once the goroutines that are ready to run have had their turn. So distance delays no call.
+type lane[R any] struct {
+	mu          sync.Mutex
+	latest      *group[R]
+	pausedUntil time.Time
+	fastest     time.Duration // of all requests that worked
+	slowest     time.Duration // of the recent ones
 }
 
-// getCombined reads a key together with others. It reports false if the caller must read it alone.
-func (c *Client) getCombined(ctx context.Context, key string) (Item, bool, error) {
+// group is the calls that share a request.
+type group[R any] struct {
+	members []*member[R]
+	sealed  bool          // members do not change any more
+	full    chan struct{} // closed when no other call can join
+	done    chan struct{} // closed when the members have their answers, or must go alone
+	over    chan struct{} // closed when its request has ended
+}
+
+// member is one call.
+type member[R any] struct {
+	key      string
+	write    []byte // a put, as an operation of a batch
+	deadline time.Time
+
+	answered bool
+	result   R
+	err      error
+}
+
+// sender sends a group and answers members. It reports whether combining should go on.
+type sender[R any] func(members []*member[R], usual time.Duration) bool
+
+// lanesFor returns the lanes for a call and its deadline, nil if it must go alone.
+func (c *Client) lanesFor(ctx context.Context, key string) (*lanes, time.Time) {
 	t, now := c.routes.table.Load(), time.Now()
-	if t == nil || key == "" || len(key) > kv.KeyBytesMax || ctx.Err() != nil || now.UnixNano() < c.combiner.pausedUntil.Load() {
-		return Item{}, false, nil
+	deadline := now.Add(c.cfg.Timeout)
+	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
+		deadline = d
 	}
-	if deadline, ok := ctx.Deadline(); ok && deadline.Sub(now) < 4*combineTimeout || c.cfg.Timeout < 4*combineTimeout {
-		return Item{}, false, nil // too little time would be left to go alone
+	if t == nil || key == "" || len(key) > kv.KeyBytesMax || ctx.Err() != nil || c.closed.Load() || deadline.Sub(now) < combineLeft {
+		return nil, deadline
 	}
-	shard := t.entry(key)
-	if shard == nil {
-		return Item{}, false, nil
+	return t.find(key).lanes, deadline
+}
+
+// call runs a call in a group, or alone.
+func (l *lane[R]) call(ctx context.Context, m *member[R], send sender[R], alone func(context.Context) (R, error)) (R, error) {
+	g := l.join(m, send)
+	if g == nil {
+		return alone(ctx)
 	}
-	g, i := c.join(shard, key)
 	select {
 	case <-g.done:
 	case <-ctx.Done():
-		return Item{}, false, nil
+		switch sealed := l.leave(g, m); {
+		case !sealed || len(g.members) > 1 && m.write == nil:
+			return alone(ctx) // which reports the end of the context
+		case len(g.members) > 1:
+			var none R
+			return none, &Error{Code: kv.CodeOutcomeUnknown, Outcome: kv.OutcomeUnknown, Retryable: true, Detail: ctx.Err().Error(), Cause: ctx.Err(), Attempts: 1}
+		}
+		<-g.done
 	}
+	if m.answered {
+		return m.result, m.err
+	}
+	ctx, cancel := context.WithDeadline(ctx, m.deadline)
+	defer cancel()
+	began := time.Now()
+	result, err := alone(ctx)
+	if len(g.members) == 1 { // its own request stands for the group's
+		l.finish(g, began, err == nil)
+	}
+	return result, err
+}
+
+// join adds a call to the open group, or opens one. It returns nil if the call must go alone.
+func (l *lane[R]) join(m *member[R], send sender[R]) *group[R] {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	g := l.latest
 	switch {
-	case g.items == nil:
-		return Item{}, false, nil
-	case g.items[i] == nil:
-		return Item{}, true, &Error{Code: kv.CodeNotFound, Status: http.StatusNotFound, Detail: "no such key", Endpoint: g.endpoint, Attempts: 1}
+	case time.Now().Before(l.pausedUntil):
+		return nil
+	case g == nil || g.sealed:
+		g = &group[R]{members: make([]*member[R], 0, combineKeys), full: make(chan struct{}), done: make(chan struct{}), over: make(chan struct{})}
+		// Its members wait for it, and its request has a deadline.
+		go l.run(g, l.latest, min(l.slowest-l.fastest, combineDelay), send)
+		l.latest = g
+	case m.write != nil && slices.ContainsFunc(g.members, func(o *member[R]) bool { return o.deadline.Sub(m.deadline).Abs() > combineDelay }):
+		return nil
 	}
-	item := *g.items[i]
-	if item.Served = g.served; item.ContentType == "" {
-		item.ContentType = "application/octet-stream"
+	if g.members = append(g.members, m); len(g.members) == combineKeys {
+		g.sealed = true
+		close(g.full)
 	}
-	return item, true, nil
+	return g
 }
 
-// join adds a key to the open group of its shard. The first key does not wait for a timer: its group
-// is sent once the goroutines that are ready to run have had their turn.
-func (c *Client) join(shard *leader, key string) (*getGroup, int) {
-	b := &c.combiner
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	g := b.open[shard]
-	if g == nil || len(g.keys) == combineKeys {
-		g = &getGroup{keys: make([]string, 0, combineKeys), done: make(chan struct{})}
-		b.open[shard] = g
-		go func() { // its callers wait for it, and its request has a deadline
-			defer close(g.done)
-			runtime.Gosched()
-			b.mu.Lock()
-			if b.open[shard] == g {
-				delete(b.open, shard)
-			}
-			b.mu.Unlock()
-			if len(g.keys) > 1 && !c.sendGroup(g) {
-				b.pausedUntil.Store(time.Now().Add(combinePause).UnixNano())
-			}
-		}()
+// leave takes a call out of its group, unless that is sealed.
+func (l *lane[R]) leave(g *group[R], m *member[R]) (sealed bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !g.sealed {
+		g.members = slices.DeleteFunc(g.members, func(o *member[R]) bool { return o == m })
 	}
-	g.keys = append(g.keys, key)
-	return g, len(g.keys) - 1
+	return g.sealed
 }
 
-// sendGroup makes one attempt, and reports whether combining should go on.
-func (c *Client) sendGroup(g *getGroup) bool {
-	req, err := post("/v1/query", true, (&Query{Gets: g.keys}).wire())
-	if err != nil {
-		return false
+// run sends a group once the one before it is over, or has kept it waiting for as long as requests queue.
+func (l *lane[R]) run(g, before *group[R], queueing time.Duration, send sender[R]) {
+	defer close(g.done)
+	if before != nil && queueing > 0 {
+		timer := time.NewTimer(queueing)
+		select {
+		case <-before.over:
+		case <-g.full:
+		case <-timer.C:
+		}
+		timer.Stop()
 	}
-	req.key, req.route = g.keys[0], true
+	runtime.Gosched()
+	l.mu.Lock()
+	g.sealed = true
+	usual := l.slowest
+	l.mu.Unlock()
+	switch began := time.Now(); len(g.members) {
+	case 0:
+		close(g.over)
+	case 1:
+	default:
+		l.finish(g, began, send(g.members, usual))
+	}
+}
+
+// finish records the end of a group's request.
+func (l *lane[R]) finish(g *group[R], began time.Time, worked bool) {
+	defer close(g.over)
 	now := time.Now()
-	c.measureGiven(now)
-	ep, routed := c.choose(&call{req: &req}, now)
-	limit := combineTimeout + 2*min(max(ep.rtt(), time.Duration(c.combiner.slowest.Load())), combineTimeout)
-	resp, err := c.transport.roundTrip(c.life, ep, &req, schedule{start: now, deadline: now.Add(limit), server: limit})
-	if routed {
-		c.routes.observe(ep, &req, &resp, err, now)
+	took := now.Sub(began)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.latest == g {
+		l.latest = nil // so that it keeps no values alive
 	}
-	if err != nil || !resp.ok() || resp.shard == 0 { // without one shard, the map is out of date
-		return false
+	if worked && (l.fastest == 0 || took < l.fastest) {
+		l.fastest = took
 	}
-	ep.works()
-	before := c.combiner.slowest.Load()
-	c.combiner.slowest.Store(max(int64(time.Since(now)), before-before/64))
-	items, err := decodeGets(&resp)
-	if err != nil || len(items) != len(g.keys) {
-		return false
+	l.slowest = max(took, l.slowest-l.slowest/8)
+	if !worked && len(g.members) > 1 {
+		l.pausedUntil = now.Add(combinePause)
 	}
-	g.items, g.served, g.endpoint = items, resp.served(), ep.host
-	return len(resp.body) <= len(items)*combineBytes
 }
 
-// decodeGets reads the response to a query without ranges.
-func decodeGets(resp *response) ([]*Item, error) {
-	p, items := plainJSON{rest: resp.body}, make([]*Item, 0, combineKeys)
-	for p.want(`{"gets":[`); p.skip("{"); p.skip(",") {
-		found := p.skip(`"found":true,`)
-		if !found {
-			p.want(`"found":false,`)
-		}
-		if item := p.item(); found {
-			items = append(items, &item)
-		} else {
-			items = append(items, nil)
-		}
-	}
-	if p.want(`],"ranges":[]}`); !p.bad {
-		return items, nil
-	}
-	var body struct {
-		Gets []wireGet `json:"gets"`
-	}
-	err := decodeBody(resp, &body)
-	return getsOf(body.Gets), err
+// earliest returns the first deadline of some calls.
+func earliest[R any](members []*member[R]) time.Time {
+	return slices.MinFunc(members, func(a, b *member[R]) int { return a.deadline.Compare(b.deadline) }).deadline
 }

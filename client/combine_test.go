@@ -1,99 +1,169 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
-	"reflect"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quorate-db/quorate/kv"
 )
 
-func TestCombinedGetsKeepTheirOutcomes(t *testing.T) {
-	e := newEdge(t, testNode)
-	var queries atomic.Int32
-	var refusing atomic.Bool
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: e.address()})
-	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/v1/query" && queries.Add(1) > 0 && refusing.Load() {
-			http.Error(w, "no", http.StatusForbidden)
-			return
-		}
-		proxy.ServeHTTP(w, r)
-	}))
-	defer front.Close()
-	c, err := New(Config{Endpoints: []string{front.URL}})
-	if err != nil {
-		t.Fatal(err)
+// laneRig is a lane on virtual time whose requests take a chosen time. A call's result is the size of its
+// group, 1 if it went alone.
+type laneRig struct {
+	lane[int]
+	takes   time.Duration
+	refused bool
+
+	record sync.Mutex
+	sent   []string // the keys in groups
+}
+
+func (r *laneRig) send(members []*member[int], _ time.Duration) bool {
+	r.record.Lock()
+	for _, m := range members {
+		r.sent = append(r.sent, m.key)
 	}
-	defer c.Close()
-	for key, value := range map[string]string{"empty": "", "bytes\xff": "\xff", "quoted": `"q"`, "typed": "v"} {
-		o := PutOptions{}
-		if key == "typed" {
-			o = PutOptions{TTL: time.Hour, ContentType: "text/plain"}
-		}
-		if _, err := c.Put(t.Context(), key, []byte(value), o); err != nil {
-			t.Fatal(err)
-		}
+	r.record.Unlock()
+	time.Sleep(r.takes)
+	for _, m := range members {
+		m.answered, m.result = !r.refused, len(members)
 	}
-	keys := []string{"empty", "bytes\xff", "typed", "missing", "quoted"}
-	items, errs := make([]Item, len(keys)), make([]error, len(keys))
-	for i, key := range keys {
-		items[i], errs[i] = c.Get(t.Context(), key, ReadOptions{})
+	return !r.refused
+}
+
+func (r *laneRig) put(ctx context.Context, key string, within time.Duration) (int, error) {
+	m := &member[int]{key: key, write: []byte(key), deadline: time.Now().Add(within)}
+	return r.call(ctx, m, r.send, func(ctx context.Context) (int, error) {
+		select {
+		case <-time.After(r.takes):
+			return 1, nil
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+	})
+}
+
+// learn lets the lane see requests that take some times. Later ones take the last.
+func (r *laneRig) learn(times ...time.Duration) {
+	for _, r.takes = range times {
+		_, _ = r.put(context.Background(), "first", time.Minute)
 	}
-	c.routes.denied, c.routes.last = true, time.Now().Add(time.Hour) // keep this table
-	c.routes.table.Store(&routeTable{fetched: time.Now(), starts: []string{""}, leaders: []leader{{}}})
-	c.combiner.gets.Store(combineFrom)
-	for round, n := range []int{4, 5, 5} { // without escapes, with them, and refused
-		refusing.Store(round == 2)
-		queries.Store(0)
-		waitFor(t, func() bool {
-			c.combiner.pausedUntil.Store(0)
-			var all sync.WaitGroup
-			for i := range 8 * n {
-				all.Go(func() {
-					item, err := c.Get(t.Context(), keys[i%n], ReadOptions{})
-					if !reflect.DeepEqual(item, items[i%n]) || fmt.Sprint(err) != fmt.Sprint(errs[i%n]) {
-						t.Errorf("%+v, %v; want %+v, %v", item, err, items[i%n], errs[i%n])
-					}
-				})
+}
+
+// outcome is how a call ended.
+type outcome struct {
+	size int
+	took time.Duration
+	err  error
+}
+
+// spaced begins calls a millisecond apart, and waits for them.
+func spaced(n int, call func(i int) (int, error)) []outcome {
+	out := make([]outcome, n)
+	var all sync.WaitGroup
+	for i := range out {
+		all.Go(func() {
+			began := time.Now()
+			out[i].size, out[i].err = call(i)
+			out[i].took = time.Since(began)
+		})
+		time.Sleep(time.Millisecond)
+	}
+	all.Wait()
+	return out
+}
+
+func TestGroupsWaitOnlyWhereRequestsQueue(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		times   []time.Duration
+		calls   int
+		want    outcome // of the second call
+		lastOne int     // the size of the last call's group
+	}{
+		"a distant node":       {[]time.Duration{100 * ms, 100 * ms}, 9, outcome{size: 1, took: 100 * ms}, 1},
+		"a busy node":          {[]time.Duration{ms, 100 * ms}, 9, outcome{size: 8, took: 199 * ms}, 8},
+		"a full group":         {[]time.Duration{ms, 100 * ms}, 20, outcome{size: combineKeys, took: 115 * ms}, 3},
+		"a distant, busy node": {[]time.Duration{90 * ms, 100 * ms}, 9, outcome{size: 8, took: 110 * ms}, 8},
+		"a node that hangs":    {[]time.Duration{ms, 5000 * ms}, 9, outcome{size: 8, took: combineDelay + 5000*ms}, 8},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &laneRig{}
+			r.learn(c.times...)
+			got := spaced(c.calls, func(i int) (int, error) { return r.put(t.Context(), fmt.Sprint(i), time.Minute) })
+			if got[0] != (outcome{size: 1, took: r.takes}) || got[1] != c.want || got[c.calls-1].size != c.lastOne {
+				t.Errorf("%s: %v", name, got)
 			}
-			all.Wait()
-			return queries.Load() > 0 && (c.combiner.pausedUntil.Load() != 0) == refusing.Load()
 		})
 	}
 }
 
-// Single gets would cost a busy node even more, so the time limit of a query follows its load.
-func TestBusyNodeGetsLongerForAQuery(t *testing.T) {
+func TestCallsLeaveAGroupWithTheirOwnOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var takes time.Duration
-		c, err := New(Config{Endpoints: []string{"a:1"}, Transport: step(func(r *http.Request) (*http.Response, error) {
-			select {
-			case <-time.After(takes):
-			case <-r.Context().Done():
-				return nil, r.Context().Err()
+		r := &laneRig{}
+		r.learn(time.Millisecond, 100*time.Millisecond)
+		// The first call goes alone. The group of the others is sent after 100 ms, and answered after 200.
+		got := spaced(6, func(i int) (int, error) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			within := time.Minute
+			switch i {
+			case 1:
+				time.AfterFunc(50*time.Millisecond, cancel)
+			case 2:
+				time.AfterFunc(150*time.Millisecond, cancel)
+			case 3:
+				within = 2 * time.Second
 			}
-			return answer(http.StatusOK, `{"gets":[{"found":false,"key":"k"}],"ranges":[]}`, "Quorate-Shard", "2")(r)
-		})})
-		if err != nil {
-			t.Fatal(err)
+			return r.put(ctx, fmt.Sprint(i), within)
+		})
+		if !slices.Equal(r.sent, []string{"2", "4", "5"}) || got[4].size != 3 || got[5].size != 3 {
+			t.Errorf("sent %v: %v", r.sent, got)
 		}
-		defer c.Close()
-		c.routes = nil
-		for _, query := range []struct {
-			ms       time.Duration
-			answered bool
-		}{{1, true}, {400, false}, {200, true}, {400, true}, {800, false}} {
-			takes = query.ms * time.Millisecond
-			if c.sendGroup(&getGroup{keys: []string{"k"}}) != query.answered {
-				t.Errorf("a query that takes %s: want answered = %t", takes, query.answered)
-			}
+		if got[1] != (outcome{took: 50 * time.Millisecond, err: context.Canceled}) {
+			t.Errorf("cancelled before it was sent: %v", got[1])
+		}
+		if got[2].took != 150*time.Millisecond || OutcomeOf(got[2].err) != kv.OutcomeUnknown || !errors.Is(got[2].err, context.Canceled) {
+			t.Errorf("cancelled after it was sent: %v", got[2])
+		}
+		if got[3] != (outcome{size: 1, took: r.takes}) {
+			t.Errorf("with another deadline: %v", got[3])
 		}
 	})
+}
+
+func TestCallsGoAloneAfterARefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &laneRig{refused: true}
+		r.learn(time.Millisecond, 600*time.Millisecond)
+		got := spaced(3, func(i int) (int, error) { return r.put(t.Context(), fmt.Sprint(i), time.Second) })
+		if want := (outcome{took: time.Second, err: context.DeadlineExceeded}); got[1] != want || got[2] != want {
+			t.Errorf("calls that go alone must keep their deadlines: %v", got)
+		}
+		r.refused = false
+		for _, want := range []int{1, 2} { // during the pause, and after it
+			got = spaced(3, func(i int) (int, error) { return r.put(t.Context(), fmt.Sprint(i), time.Minute) })
+			if got[2].size != want {
+				t.Errorf("want a group of %d: %v", want, got)
+			}
+			time.Sleep(combinePause)
+		}
+	})
+}
+
+func TestLanesLastWhileTheLeaderStays(t *testing.T) {
+	old := &routeTable{starts: []string{"", "m"}, leaders: []leader{{node: "a"}, {node: "b"}}}
+	old.inherit(nil)
+	now := &routeTable{starts: []string{"", "f", "m"}, leaders: []leader{{node: "a"}, {node: "a"}, {node: "c"}}}
+	now.inherit(old)
+	kept, split, moved := now.find("a").lanes, now.find("g").lanes, now.find("z").lanes
+	if kept != old.find("a").lanes || split == nil || split == kept || moved == nil || moved == old.find("z").lanes {
+		t.Errorf("before %v, after %v", old.leaders, now.leaders)
+	}
 }

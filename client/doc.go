@@ -16,12 +16,12 @@
 // A call becomes a request (request.go). Client.do sends it (attempt.go): it picks an endpoint
 // (endpoints.go, route.go), uses the transport (transport.go), and decides from the answer
 // whether to try again. The transport knows nothing about retries, and the loop nothing about
-// sockets.
+// sockets. Concurrent gets and puts may share a request (combine.go).
 //
 // # Invariants
 //
-//  1. A write is sent more than once only under one idempotency key. Changes of the cluster have
-//     none, so only idempotent ones are sent again.
+//  1. A write that may have been applied is sent again only under the same idempotency key.
+//     Changes of the cluster have none, so only idempotent ones are sent again.
 //  2. Once an attempt may have been applied, the call's outcome is "unknown" until the shard
 //     itself gives a definite answer under the same key. An endpoint that refuses a later
 //     attempt proves nothing about an earlier one.

@@ -69,13 +69,15 @@ type PutResult struct {
 // is true.
 func (c *Client) Get(ctx context.Context, key string, o ReadOptions) (Item, error) {
 	if o == (ReadOptions{}) && c.routes != nil && c.cfg.Transport == nil {
-		defer c.combiner.gets.Add(-1)
-		if c.combiner.gets.Add(1) > combineFrom {
-			if item, ok, err := c.getCombined(ctx, key); ok {
-				return item, err
-			}
+		defer c.gets.Add(-1)
+		if c.gets.Add(1) > combineFrom {
+			return c.getCombined(ctx, key)
 		}
 	}
+	return c.get(ctx, key, o)
+}
+
+func (c *Client) get(ctx context.Context, key string, o ReadOptions) (Item, error) {
 	req := request{method: http.MethodGet, read: true, key: key, route: o.Consistency != kv.Stale}
 	if o == (ReadOptions{}) {
 		req.target = keyTarget(key, "")
@@ -121,6 +123,16 @@ func (r *response) served() Served {
 
 // Put writes one key. The value must not be changed during the call.
 func (c *Client) Put(ctx context.Context, key string, value []byte, o PutOptions) (PutResult, error) {
+	if o == (PutOptions{}) && c.routes != nil && c.cfg.Transport == nil && len(key)+len(value) <= combinePutBytes {
+		defer c.puts.Add(-1)
+		if c.puts.Add(1) > combineFrom {
+			return c.putCombined(ctx, key, value)
+		}
+	}
+	return c.put(ctx, key, value, o)
+}
+
+func (c *Client) put(ctx context.Context, key string, value []byte, o PutOptions) (PutResult, error) {
 	req := request{
 		method: http.MethodPut, body: value, key: key, route: true,
 		contentType: o.ContentType, idempotencyKey: o.IdempotencyKey, wait: o.Wait,

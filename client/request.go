@@ -40,6 +40,10 @@ type request struct {
 	// be a load balancer with one node that hangs.
 	urgent bool
 
+	// parts, if set, reads a successful answer to several calls, and returns the failure of one. Such a
+	// request is sent again only while it is in doubt: otherwise the calls do better alone.
+	parts func(*response) *Error
+
 	// pinned requests are about the endpoint itself: they go to it and nowhere else.
 	pinned *endpoint
 }
@@ -47,6 +51,17 @@ type request struct {
 // repeatable reports whether the request may be sent again after an attempt
 // that may have been applied (invariant 1).
 func (r *request) repeatable() bool { return r.read || r.twice || r.idempotencyKey != "" }
+
+// failure returns the error in an answer, nil if it is a success.
+func (r *request) failure(resp *response) *Error {
+	switch {
+	case !resp.ok():
+		return decodeProblem(resp.status, resp.body, r.read)
+	case r.parts != nil:
+		return r.parts(resp)
+	}
+	return nil
+}
 
 // response is an answer, read whole. Header fields that no caller looks at are
 // not kept.

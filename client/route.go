@@ -56,12 +56,15 @@ type routeTable struct {
 	leaders []leader
 	// fewShards means that some nodes lead no shard, so reads are spread over the replicas.
 	fewShards bool
+	// batchesServed means that all nodes say which shard has served a batch.
+	batchesServed bool
 }
 
 type leader struct {
 	node     string
 	ep       *endpoint // nil: no leader known
 	replicas []*endpoint
+	lanes    *lanes
 }
 
 func newRoutes(c *Client) *routes { return &routes{c: c} }
@@ -112,23 +115,31 @@ func (r *routes) near(ep *endpoint, reach time.Duration, now time.Time) bool {
 	return (ep.own == nil || ep.proven.Load()) && ep.asideUntil.Load() == 0 && ep.rtt() <= reach
 }
 
+// find returns the entry of the key's shard, the zero value if there is none.
 func (t *routeTable) find(key string) leader {
-	if l := t.entry(key); l != nil {
-		return *l
-	}
-	return leader{}
-}
-
-// entry returns the entry of the key's shard, nil if there is none.
-func (t *routeTable) entry(key string) *leader {
 	i, found := slices.BinarySearch(t.starts, key)
 	if !found {
 		i-- // the last start below the key
 	}
 	if i < 0 {
-		return nil
+		return leader{}
 	}
-	return &t.leaders[i]
+	return t.leaders[i]
+}
+
+// inherit gives each shard its lanes. What they have measured holds while the leader is the same.
+func (t *routeTable) inherit(old *routeTable) {
+	taken := map[*lanes]bool{}
+	for i := range t.leaders {
+		var before leader
+		if old != nil {
+			before = old.find(t.starts[i])
+		}
+		if before.lanes == nil || before.node != t.leaders[i].node || taken[before.lanes] {
+			before.lanes = &lanes{}
+		}
+		t.leaders[i].lanes, taken[before.lanes] = before.lanes, true
+	}
 }
 
 // observe looks at what became of a request that was sent to ep as the leader:
@@ -182,6 +193,7 @@ func (r *routes) fetch() error {
 	defer cancel()
 	t, err := r.c.fetchRoutes(ctx)
 	if err == nil {
+		t.inherit(r.table.Load())
 		r.table.Store(t)
 	}
 	return err
@@ -245,5 +257,6 @@ func (c *Client) routeTable(cluster string, nodes []Node, shards []Shard) *route
 		}
 	}
 	t.fewShards = len(shards) < len(nodes)
+	t.batchesServed = !slices.ContainsFunc(nodes, func(n Node) bool { return n.Alive && n.Level < kv.Level3 })
 	return t
 }

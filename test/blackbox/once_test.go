@@ -18,9 +18,10 @@ import (
 // of those are in the logs of others by then, but not answered.
 const counters = 96
 
-// TestExactlyOnce kills leaders whose shard has many additions in flight. The
+// TestExactlyOnce kills leaders whose shard has many additions and puts in flight. The
 // clients are retried for, by the nodes and by themselves, and each of them sees
 // its own counter go up by one each time: nothing is lost and nothing counted twice.
+// The puts are so many that the client combines them.
 func TestExactlyOnce(t *testing.T) {
 	random, _ := seeded(t)
 	c := harness.Start(t, harness.Shape{})
@@ -59,6 +60,7 @@ func (k *adders) start(s *client.Shard, name string) (stop func()) {
 	for i := range counters {
 		key := harness.KeyIn(s, fmt.Sprintf("%s/%d", name, i))
 		working.Go(func() { k.add(key, &over) })
+		working.Go(func() { k.put(key, &over) })
 	}
 	return func() {
 		over.Store(true)
@@ -87,6 +89,25 @@ func (k *adders) add(key string, over *atomic.Bool) {
 			return
 		}
 		k.done.Add(1)
+	}
+}
+
+// put creates new keys. A put that is applied twice would find its key.
+func (k *adders) put(prefix string, over *atomic.Bool) {
+	for i := 0; !over.Load(); i++ {
+		key := fmt.Sprint(prefix, "/", i)
+		res, err := k.client.Put(k.t.Context(), key, []byte(key), client.PutOptions{})
+		if client.IsOutcomeUnknown(err) {
+			continue
+		}
+		item, readErr := k.client.Get(k.t.Context(), key, client.ReadOptions{})
+		switch {
+		case err == nil && !res.Created, err != nil && !client.IsUnavailable(err):
+			k.t.Errorf("put of %q: %+v, %v", key, res, err)
+		case client.IsUnavailable(readErr):
+		case client.IsNotFound(readErr) != (err != nil) || item.Version != res.Version || err == nil && string(item.Value) != key:
+			k.t.Errorf("put of %q: %+v, %v; then read %+v, %v", key, res, err, item, readErr)
+		}
 	}
 }
 
