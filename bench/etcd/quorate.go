@@ -23,6 +23,7 @@ type quorateDriver struct {
 
 func newQuorateDriver(endpoints []string, shared bool) (*quorateDriver, error) {
 	options := quoratedriver.Options{Endpoints: endpoints, Timeout: requestTimeout, Clients: bench.ClientsMax}
+	options.Retry = shared // as by default; a client that never retries combines no puts
 	d, err := quoratedriver.New(options)
 	return &quorateDriver{d, options, shared}, err
 }

@@ -27,18 +27,14 @@ const (
 	scaleEtcd   = "etcd 3.7, 3 machines"
 )
 
-// scaleLoads are few clients and many, because the best number depends on the machines.
-func scaleLoads(o options) []load {
-	many := []load{
-		{name: "put, 512 clients", workload: workload("put"), clients: 512, shared: true},
-		{name: "get, 512 clients", workload: workload("get"), clients: 512, shared: true},
+// scaleLoads have several numbers of clients, because the best one depends on the machines.
+func scaleLoads(clients ...int) (loads []load) {
+	for _, n := range clients {
+		for _, kind := range []string{"put", "get"} {
+			loads = append(loads, load{name: fmt.Sprintf("%s, %d clients", kind, n), workload: workload(kind), clients: n, shared: true})
+		}
 	}
-	if o.quick {
-		return many
-	}
-	return append(many,
-		load{name: "put, 128 clients", workload: workload("put"), clients: 128, shared: true},
-		load{name: "get, 128 clients", workload: workload("get"), clients: 128, shared: true})
+	return loads
 }
 
 // machineShare is the share of a core that a small machine has. The largest cluster leaves half of
@@ -49,7 +45,7 @@ func machineShare() float64 { return float64(runtime.NumCPU()) / 2 / machinesMax
 // of a core. etcd is measured with three machines only, because it does not divide its data between
 // machines.
 func scaleSuite(o options) suite {
-	s := suite{name: "scale", file: "scale.md", loads: scaleLoads(o), share: machineShare(), tables: scaleTables, chartFile: "scale.svg", chart: scaleChart}
+	s := suite{name: "scale", file: "scale.md", loads: scaleLoads(512, 2048), share: machineShare(), tables: scaleTables, chartFile: "scale.svg", chart: scaleChart}
 	s.systems = []system{etcd(o, scaleEtcd, 1)}
 	clusters := []cluster{{3, 9}, {3, 36}, {12, 36}}
 	if !o.quick {
@@ -68,7 +64,7 @@ func keyspacesSuite(o options) suite {
 	const programs = 4
 	spec := quorateSpec{name: "Quorate, 12 machines, 4 keyspaces", machines: machinesMax, shards: 1, keyspaces: programs}
 	return suite{
-		name: "keyspaces", file: "scale.md", loads: scaleLoads(o), share: machineShare(), tables: scaleTables,
+		name: "keyspaces", file: "scale.md", loads: scaleLoads(512), share: machineShare(), tables: scaleTables,
 		systems: []system{etcd(o, scaleEtcd, programs), spec.system(o)},
 	}
 }
