@@ -20,7 +20,7 @@ const (
 	combineDelay = 250 * time.Millisecond
 	// combineLeft is the least time that a call must have, so that it can still go alone afterwards.
 	combineLeft = 4 * combineDelay
-	// combinePause is how long the calls of a lane go alone after a request that failed or was large.
+	// combinePause is how long the calls of a lane go alone after a request that was refused or large.
 	combinePause = time.Second
 )
 
@@ -31,7 +31,7 @@ type lanes struct {
 }
 
 // lane sends concurrent calls of one kind for one shard in groups. A call joins a group only before that
-// is sent, so it takes effect at a moment within the call. One that the group does not answer goes alone.
+// is sent, so it takes effect at a moment within the call. After a refusal, each call goes alone.
 //
 // Where requests queue, a group waits for the one before it, and grows meanwhile. Elsewhere it
 // leaves once the goroutines that are ready to run have had their turn. So distance delays no call.
@@ -63,51 +63,65 @@ type member[R any] struct {
 	err      error
 }
 
-// sender sends a group and answers members. It reports whether combining should go on.
+// sender sends a group and answers members. It reports whether combining should go on. If so, it has
+// answered all, or has waited in vain.
 type sender[R any] func(members []*member[R], usual time.Duration) bool
 
-// lanesFor returns the lanes for a call and its deadline, nil if it must go alone.
+// lanesFor returns the lanes for a call and its deadline, nil if it must go alone. The burst of a new
+// client waits for the map: its single requests could overload the nodes so that they never send it.
 func (c *Client) lanesFor(ctx context.Context, key string) (*lanes, time.Time) {
-	t, now := c.routes.table.Load(), time.Now()
+	now := time.Now()
 	deadline := now.Add(c.cfg.Timeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
 	}
-	if t == nil || key == "" || len(key) > kv.KeyBytesMax || ctx.Err() != nil || c.closed.Load() || deadline.Sub(now) < combineLeft {
+	if key == "" || len(key) > kv.KeyBytesMax || deadline.Sub(now) < combineLeft {
+		return nil, deadline
+	}
+	t := c.routes.await(ctx, min(combineLeft, deadline.Sub(now)/4))
+	if t == nil || ctx.Err() != nil || c.closed.Load() {
 		return nil, deadline
 	}
 	return t.find(key).lanes, deadline
 }
 
-// call runs a call in a group, or alone.
-func (l *lane[R]) call(ctx context.Context, m *member[R], send sender[R], alone func(context.Context) (R, error)) (R, error) {
-	g := l.join(m, send)
-	if g == nil {
-		return alone(ctx)
-	}
-	select {
-	case <-g.done:
-	case <-ctx.Done():
-		switch sealed := l.leave(g, m); {
-		case !sealed || len(g.members) > 1 && m.write == nil:
-			return alone(ctx) // which reports the end of the context
-		case len(g.members) > 1:
-			var none R
-			return none, &Error{Code: kv.CodeOutcomeUnknown, Outcome: kv.OutcomeUnknown, Retryable: true, Detail: ctx.Err().Error(), Cause: ctx.Err(), Attempts: 1}
-		}
-		<-g.done
-	}
-	if m.answered {
-		return m.result, m.err
-	}
-	ctx, cancel := context.WithDeadline(ctx, m.deadline)
+// by runs a call that has waited, so that it keeps its deadline.
+func by[R any](ctx context.Context, deadline time.Time, call func(context.Context) (R, error)) (R, error) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	began := time.Now()
-	result, err := alone(ctx)
-	if len(g.members) == 1 { // its own request stands for the group's
-		l.finish(g, began, err == nil)
+	return call(ctx)
+}
+
+// call runs a call in a group, or alone. After a request without an answer, it joins another group:
+// single requests would cost a busy node even more.
+func (l *lane[R]) call(ctx context.Context, m *member[R], send sender[R], alone func(context.Context) (R, error)) (R, error) {
+	for g := l.join(m, send); g != nil; g = l.join(m, send) {
+		select {
+		case <-g.done:
+		case <-ctx.Done():
+			switch sealed := l.leave(g, m); {
+			case !sealed || len(g.members) > 1 && m.write == nil:
+				return alone(ctx) // which reports the end of the context
+			case len(g.members) > 1:
+				var none R
+				return none, &Error{Code: kv.CodeOutcomeUnknown, Outcome: kv.OutcomeUnknown, Retryable: true, Detail: ctx.Err().Error(), Cause: ctx.Err(), Attempts: 1}
+			}
+			<-g.done
+		}
+		if len(g.members) == 1 { // its own request stands for the group's
+			began := time.Now()
+			result, err := by(ctx, m.deadline, alone)
+			l.finish(g, began, err == nil)
+			return result, err
+		}
+		if m.answered {
+			return m.result, m.err
+		}
+		if ctx.Err() != nil || time.Until(m.deadline) < combineLeft {
+			break
+		}
 	}
-	return result, err
+	return by(ctx, m.deadline, alone)
 }
 
 // join adds a call to the open group, or opens one. It returns nil if the call must go alone.
@@ -165,15 +179,20 @@ func (l *lane[R]) run(g, before *group[R], queueing time.Duration, send sender[R
 		close(g.over)
 	case 1:
 	default:
-		l.finish(g, began, send(g.members, usual))
+		goOn := send(g.members, usual)
+		if !goOn {
+			l.mu.Lock()
+			l.pausedUntil = time.Now().Add(combinePause)
+			l.mu.Unlock()
+		}
+		l.finish(g, began, goOn && g.members[0].answered)
 	}
 }
 
 // finish records the end of a group's request.
 func (l *lane[R]) finish(g *group[R], began time.Time, worked bool) {
 	defer close(g.over)
-	now := time.Now()
-	took := now.Sub(began)
+	took := time.Since(began)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.latest == g {
@@ -183,9 +202,6 @@ func (l *lane[R]) finish(g *group[R], began time.Time, worked bool) {
 		l.fastest = took
 	}
 	l.slowest = max(took, l.slowest-l.slowest/8)
-	if !worked && len(g.members) > 1 {
-		l.pausedUntil = now.Add(combinePause)
-	}
 }
 
 // earliest returns the first deadline of some calls.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"sync"
 	"testing"
@@ -19,6 +20,7 @@ type laneRig struct {
 	lane[int]
 	takes   time.Duration
 	refused bool
+	silent  int // so many requests get no answer
 
 	record sync.Mutex
 	sent   []string // the keys in groups
@@ -29,10 +31,12 @@ func (r *laneRig) send(members []*member[int], _ time.Duration) bool {
 	for _, m := range members {
 		r.sent = append(r.sent, m.key)
 	}
+	r.silent--
+	answered := r.silent < 0 && !r.refused
 	r.record.Unlock()
 	time.Sleep(r.takes)
 	for _, m := range members {
-		m.answered, m.result = !r.refused, len(members)
+		m.answered, m.result = answered, len(members)
 	}
 	return !r.refused
 }
@@ -155,6 +159,39 @@ func TestCallsGoAloneAfterARefusal(t *testing.T) {
 			time.Sleep(combinePause)
 		}
 	})
+}
+
+func TestCallsStayTogetherAtASilentNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &laneRig{silent: 1}
+		r.learn(time.Millisecond, 100*time.Millisecond)
+		got := spaced(17, func(i int) (int, error) { return r.put(t.Context(), fmt.Sprint(i), time.Minute) })
+		if len(r.sent) <= 16 || !r.pausedUntil.IsZero() || slices.ContainsFunc(got, func(o outcome) bool { return o.err != nil }) {
+			t.Errorf("sent in groups: %v: %v", r.sent, got)
+		}
+	})
+}
+
+func TestBurstWaitsForTheFirstMap(t *testing.T) {
+	for takes, waits := range map[time.Duration]time.Duration{100 * time.Millisecond: 200 * time.Millisecond, 2 * time.Second: combineLeft} {
+		synctest.Test(t, func(t *testing.T) {
+			c, err := New(Config{Endpoints: []string{"a:1"}, RouteToLeader: true, Transport: step(func(r *http.Request) (*http.Response, error) {
+				time.Sleep(takes)
+				return answer(http.StatusOK, `{"nodes":[],"shards":[{"id":2,"start":""}]}`)(r)
+			})})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			began := time.Now()
+			c.routes.refresh(began)
+			for range 2 { // the second call does not wait again
+				if lanes, _ := c.lanesFor(t.Context(), "k"); time.Since(began) != waits || (lanes != nil) != (waits < combineLeft) {
+					t.Errorf("requests take %s: lanes %v after %s", takes, lanes, time.Since(began))
+				}
+			}
+		})
+	}
 }
 
 func TestLanesLastWhileTheLeaderStays(t *testing.T) {

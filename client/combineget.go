@@ -16,14 +16,13 @@ func (c *Client) getCombined(ctx context.Context, key string) (Item, error) {
 	alone := func(ctx context.Context) (Item, error) { return c.get(ctx, key, ReadOptions{}) }
 	lanes, deadline := c.lanesFor(ctx, key)
 	if lanes == nil {
-		return alone(ctx)
+		return by(ctx, deadline, alone)
 	}
 	return lanes.gets.call(ctx, &member[Item]{key: key, deadline: deadline}, c.sendGets, alone)
 }
 
 // sendGets makes one attempt. The node's time limit is how long one key can delay the others, as by a
-// lock. That grows with the usual time of a query, and the client waits as long as for a single get,
-// because single gets would cost a busy node even more.
+// lock. That grows with the usual time of a query. The client waits as long as for a single get.
 func (c *Client) sendGets(members []*member[Item], usual time.Duration) bool {
 	keys := make([]string, len(members))
 	for i, m := range members {
@@ -40,13 +39,16 @@ func (c *Client) sendGets(members []*member[Item], usual time.Duration) bool {
 	wait := min(earliest(members).Sub(now)*2/5, routedAttemptMax)
 	limit := min(2*combineDelay+2*max(ep.rtt(), usual), wait*9/10)
 	resp, err := c.transport.roundTrip(c.life, ep, &req, schedule{start: now, deadline: now.Add(wait), server: limit})
-	if err != nil && !c.closed.Load() {
-		ep.failed(time.Now(), time.Since(now))
-	}
 	if routed {
 		c.routes.observe(ep, &req, &resp, err, now)
 	}
-	if err != nil || !resp.ok() || resp.shard == 0 { // without one shard, the map is out of date
+	switch took := time.Since(now); {
+	case err != nil:
+		ep.failed(now.Add(took), took)
+		return took >= wait
+	case !resp.ok():
+		return took >= limit/2 && decodeProblem(resp.status, resp.body, true).Code == kv.CodeTimeout
+	case resp.shard == 0: // without one shard, the map is out of date
 		return false
 	}
 	ep.works()

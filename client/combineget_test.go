@@ -114,7 +114,9 @@ func TestBusyNodeGetsLongerForAQuery(t *testing.T) {
 		}{{0, 1, 500, true}, {0, 1500, 500, true}, {200, 1, 900, true}, {5000, 2500, 1800, false}} {
 			takes = query.takesMs * time.Millisecond
 			m := &member[Item]{key: "k", deadline: time.Now().Add(time.Minute)}
-			c.sendGets([]*member[Item]{m}, query.usualMs*time.Millisecond)
+			if !c.sendGets([]*member[Item]{m}, query.usualMs*time.Millisecond) {
+				t.Errorf("%+v: the gets would go alone", query)
+			}
 			aside := c.endpoints.given[0].asideUntil.Load() != 0
 			if m.answered != query.answered || aside == query.answered || limit != query.limitMs*time.Millisecond {
 				t.Errorf("%+v: answered %t with a limit of %s; the node is avoided: %t", query, m.answered, limit, aside)

@@ -18,8 +18,8 @@ const combinePutBytes = 1 << 10
 func (c *Client) putCombined(ctx context.Context, key string, value []byte) (PutResult, error) {
 	alone := func(ctx context.Context) (PutResult, error) { return c.put(ctx, key, value, PutOptions{}) }
 	lanes, deadline := c.lanesFor(ctx, key)
-	if lanes == nil || !c.routes.table.Load().batchesServed || Fence(ctx) != "" {
-		return alone(ctx)
+	if lanes == nil || !c.routes.table.Load().batchesServed || c.cfg.Retry.Attempts == 1 || Fence(ctx) != "" {
+		return by(ctx, deadline, alone)
 	}
 	// It is a copy, because the batch may outlast a call that is cancelled.
 	op := append(make([]byte, 0, 64+2*(len(key)+len(value))), `{"op":"put","key_b64":"`...)

@@ -66,6 +66,10 @@ func TestSomePutsAreNeverCombined(t *testing.T) {
 	defer cancel()
 	alone("little time", hurried, nil, PutOptions{})
 
+	c.cfg.Retry.Attempts = 1
+	alone("no retries", t.Context(), nil, PutOptions{})
+	c.cfg.Retry.Attempts = 2
+
 	older := c.routeTable("", []Node{{Alive: true, Level: kv.Level3}, {Alive: true, Level: kv.Level2}}, []Shard{{ID: 7}})
 	older.inherit(c.routes.table.Load())
 	c.routes.table.Store(older)

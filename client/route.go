@@ -42,6 +42,7 @@ type routes struct {
 	c     *Client
 	table atomic.Pointer[routeTable] // nil: not known yet
 	uses  atomic.Int64               // requests since the last fetch began
+	first chan struct{}              // closed when the first fetch has ended
 
 	mu      sync.Mutex
 	running bool      // a fetch is
@@ -67,7 +68,7 @@ type leader struct {
 	lanes    *lanes
 }
 
-func newRoutes(c *Client) *routes { return &routes{c: c} }
+func newRoutes(c *Client) *routes { return &routes{c: c, first: make(chan struct{})} }
 
 // choose returns the node that should get a request for a key, nil if any endpoint will do. A far
 // node is no better than a near one that forwards the request on a connection that it has already.
@@ -176,6 +177,7 @@ func (r *routes) refresh(now time.Time) {
 	if r.running || (!r.last.IsZero() && now.Sub(r.last) < pause) || !r.c.cfg.RouteToLeader && r.uses.Load() < routesWorth {
 		return
 	}
+	first := r.last.IsZero()
 	r.running, r.last = true, now
 	r.uses.Store(0)
 	r.c.background(func() {
@@ -183,7 +185,31 @@ func (r *routes) refresh(now time.Time) {
 		r.mu.Lock()
 		r.running, r.denied = false, IsDenied(err) || err == errMapDenied || err != nil && !IsUnavailable(err) && r.table.Load() == nil
 		r.mu.Unlock()
+		if first {
+			close(r.first)
+		}
 	})
+}
+
+// await returns the table, nil if there is none. It waits for the first fetch, if that is under way,
+// until a time has passed since its beginning.
+func (r *routes) await(ctx context.Context, limit time.Duration) *routeTable {
+	if t := r.table.Load(); t != nil {
+		return t
+	}
+	r.mu.Lock()
+	running, began := r.running, r.last
+	r.mu.Unlock()
+	if running {
+		timer := time.NewTimer(time.Until(began.Add(limit)))
+		defer timer.Stop()
+		select {
+		case <-r.first:
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+	}
+	return r.table.Load()
 }
 
 // fetch replaces the table if the cluster can be asked; if not, the old one
