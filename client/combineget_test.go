@@ -109,16 +109,16 @@ func TestBusyNodeGetsLongerForAQuery(t *testing.T) {
 		}
 		defer c.Close()
 		for _, query := range []struct {
-			usualMs, takesMs, limitMs time.Duration
-			answered                  bool
+			usual, takes, limit time.Duration // in milliseconds
+			answered            bool
 		}{{0, 1, 500, true}, {0, 1500, 500, true}, {200, 1, 900, true}, {5000, 2500, 1800, false}} {
-			takes = query.takesMs * time.Millisecond
+			takes = query.takes * time.Millisecond
 			m := &member[Item]{key: "k", deadline: time.Now().Add(time.Minute)}
-			if !c.sendGets([]*member[Item]{m}, query.usualMs*time.Millisecond) {
+			if !c.sendGets([]*member[Item]{m}, query.usual*time.Millisecond) {
 				t.Errorf("%+v: the gets would go alone", query)
 			}
 			aside := c.endpoints.given[0].asideUntil.Load() != 0
-			if m.answered != query.answered || aside == query.answered || limit != query.limitMs*time.Millisecond {
+			if m.answered != query.answered || aside == query.answered || limit != query.limit*time.Millisecond {
 				t.Errorf("%+v: answered %t with a limit of %s; the node is avoided: %t", query, m.answered, limit, aside)
 			}
 		}
