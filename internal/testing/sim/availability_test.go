@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -34,8 +35,17 @@ type timedRequest struct {
 	err        error
 }
 
-// startTraffic sends requests through some nodes.
+// keepOrder makes all links deliver in order, as connections do. Scenarios that check speed need it: if
+// both followers refuse an append that has overtaken another, the Raft library sends them again only
+// at its next commit timeout.
+func (s *stage) keepOrder() {
+	const delay = 500 * time.Microsecond
+	s.net.SetAll(simnet.Link{DelayMin: delay, DelayMax: delay})
+}
+
+// startTraffic sends requests through some nodes, over links that keep their order.
 func (s *stage) startTraffic(through ...*Node) *traffic {
+	s.keepOrder()
 	t := &traffic{stop: make(chan struct{})}
 	for _, n := range through {
 		for shard := range s.config.Shards {

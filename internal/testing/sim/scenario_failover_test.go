@@ -81,6 +81,7 @@ func failDuring(s *stage, step reshaping, leads kv.ShardID, paused bool) {
 
 // movesUnderLoad: a planned change of leaders takes a few round trips, although entries are in flight.
 func movesUnderLoad(s *stage) {
+	s.keepOrder()
 	time.Sleep(6 * time.Second) // the planner balances the leaders
 	for round := range 100 {
 		time.Sleep(rand.N(200 * time.Millisecond))
