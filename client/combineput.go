@@ -17,8 +17,11 @@ const combinePutBytes = 1 << 10
 // putCombined is a Put without options that may share a batch with others.
 func (c *Client) putCombined(ctx context.Context, key string, value []byte) (PutResult, error) {
 	alone := func(ctx context.Context) (PutResult, error) { return c.put(ctx, key, value, PutOptions{}) }
+	if c.cfg.Retry.Attempts == 1 || Fence(ctx) != "" {
+		return alone(ctx)
+	}
 	lanes, deadline := c.lanesFor(ctx, key)
-	if lanes == nil || !c.routes.table.Load().batchesServed || c.cfg.Retry.Attempts == 1 || Fence(ctx) != "" {
+	if lanes == nil || !c.routes.table.Load().batchesServed {
 		return by(ctx, deadline, alone)
 	}
 	// It is a copy, because the batch may outlast a call that is cancelled.
