@@ -4,7 +4,7 @@
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 
-releases=(9119e87 7bc3e86) # the oldest first
+releases=(9119e87 7bc3e86 5f3f477) # the oldest first
 # Constants that name the newest of their kind.
 may_change='^- \./kv\.(EntryFormat|LevelNewest): value changed'
 

@@ -1,11 +1,14 @@
 package upgrade
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/quorate-db/quorate/client"
 )
@@ -47,6 +50,26 @@ func Dump(ctx context.Context, c *client.Client) ([]Item, error) {
 		items = append(items, ItemOf(item))
 	}
 	return items, nil
+}
+
+// DumpKeyspace returns the state of the keyspace of a recorded cluster.
+func DumpKeyspace(ctx context.Context, c *client.Client) (*Keyspace, error) {
+	space, err := c.Keyspace(ctx, KeyspaceName)
+	if err != nil || space.Usage == nil {
+		return nil, cmp.Or(err, errors.New("the keyspace's shard has not responded"))
+	}
+	out := &Keyspace{QuotaBytes: space.QuotaBytes, Revision: space.Usage.Revision}
+	for item, err := range c.Scan(ctx, client.Range{Prefix: KeyspaceName + "/"}) {
+		if err != nil {
+			return nil, err
+		}
+		out.Keys = append(out.Keys, fmt.Sprint(item.Key, " ", item.CreateRevision, item.Revision, item.Writes, item.Lease))
+	}
+	leases, err := c.Leases(ctx, KeyspaceName)
+	for _, lease := range leases {
+		out.Leases = append(out.Leases, fmt.Sprint(lease.ID, time.Duration(lease.TTL), lease.Keys))
+	}
+	return out, err
 }
 
 // ItemOf converts an item of the client.

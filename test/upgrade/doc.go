@@ -8,6 +8,7 @@ package upgrade
 import (
 	"time"
 
+	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -29,6 +30,19 @@ type Fixture struct {
 	Repeated []Request // each was applied, and must not be applied again
 	Past     Item      // a version that a later one has replaced
 	Backup   []Item    // what the folder "backup" restores; empty if the release had no backups
+
+	Keyspace *Keyspace     `json:",omitempty"` // nil if the release had no keyspaces
+	Rules    []client.Rule `json:",omitempty"`
+}
+
+// KeyspaceName is the name of the keyspace of a recorded cluster.
+const KeyspaceName = "app"
+
+// Keyspace is the state of that keyspace.
+type Keyspace struct {
+	QuotaBytes, Revision int64
+	Keys                 []string // each with its revisions and its lease
+	Leases               []string // each with its TTL and its number of keys
 }
 
 // Item is a key as the cluster returned it.

@@ -36,13 +36,16 @@ import (
 
 // TestFixturesOpen starts the recorded clusters with today's code, a second after they stopped.
 func TestFixturesOpen(t *testing.T) {
-	for name, level := range map[string]kv.Level{"format1": kv.LevelNewest, "format2": kv.Level2, "format3": kv.Level3, "format3-segments": kv.Level3} {
+	for name, level := range map[string]kv.Level{
+		"format1": kv.LevelNewest, "format2": kv.Level2, "format3": kv.Level3, "format3-segments": kv.Level3, "format3-keyspaces": kv.Level3,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := openFixture(t, name)
 			c.checkKeys(t)
 			c.checkRequests(t)
 			c.checkSettings(t)
+			c.checkKeyspace(t, c.client, false)
 			c.checkReplicas(t)
 			c.checkAuditLogs(t)
 			c.checkBackup(t)
@@ -98,6 +101,12 @@ func openFixture(t *testing.T, name string) *reopened {
 	c := &reopened{dir: unpack(t, name)}
 	data, err := os.ReadFile(filepath.Join(c.dir, "fixture.json"))
 	must(t, errors.Join(err, json.Unmarshal(data, &c.Fixture)))
+	c.start(t)
+	return c
+}
+
+// start runs a node for each of the peers, on the directory that it finds or on a new one.
+func (c *reopened) start(t *testing.T) {
 	began := time.Now()
 	c.now = func() time.Time { return c.Stopped.Add(time.Second + time.Since(began)) }
 	network := simnet.New(1)
@@ -118,14 +127,15 @@ func openFixture(t *testing.T, name string) *reopened {
 		t.Cleanup(func() { _ = node.Close(t.Context()) }) // the context has ended, so it hands nothing over
 		c.nodes = append(c.nodes, node)
 	}
-	c.endpoint, c.client = serve(t, c.Root, httpd.Options{
-		Data: c.nodes[1].Router(), Admin: c.nodes[1].Control(), Access: tokensOf{c.nodes[1]}, Now: c.now, FoundedAtLevel1: c.nodes[1].FoundedAtLevel1,
-	})
+	o := httpd.Options{Data: c.nodes[1].Router(), Admin: c.nodes[1].Control(), Now: c.now, FoundedAtLevel1: c.nodes[1].FoundedAtLevel1}
+	if c.Root != "" {
+		o.Access = tokensOf{c.nodes[1]}
+	}
+	c.endpoint, c.client = serve(t, c.Root, o)
 	harness.Eventually(t, "the cluster serves", func(ctx context.Context) error {
 		_, err := Dump(ctx, c.client)
 		return err
 	})
-	return c
 }
 
 func serve(t *testing.T, token string, o httpd.Options) (string, *client.Client) {
@@ -205,6 +215,25 @@ func (c *reopened) checkSettings(t *testing.T) {
 	}
 }
 
+// checkKeyspace compares the keyspace and the rules with what the release reported.
+func (c *reopened) checkKeyspace(t *testing.T, cl *client.Client, restored bool) {
+	if c.Keyspace == nil {
+		return
+	}
+	var space *Keyspace
+	harness.Eventually(t, "the keyspace", func(ctx context.Context) (err error) {
+		space, err = DumpKeyspace(ctx, cl)
+		return err
+	})
+	if restored { // a restore skips the revisions that clients may have seen since the backup
+		space.Revision = min(space.Revision, c.Keyspace.Revision)
+	}
+	rules, err := cl.Rules(t.Context())
+	if must(t, err); !reflect.DeepEqual(space, c.Keyspace) || !reflect.DeepEqual(rules, c.Rules) {
+		t.Errorf("keyspace %+v and rules %+v, want %+v and %+v", space, rules, c.Keyspace, c.Rules)
+	}
+}
+
 // checkReplicas compares replicas that have replayed different parts of the old logs.
 func (c *reopened) checkReplicas(t *testing.T) {
 	for _, shard := range c.nodes[1].Meta().State().Shards() {
@@ -245,10 +274,12 @@ func (c *reopened) checkBackup(t *testing.T) {
 	must(t, err)
 	b, err := backup.Open(t.Context(), target, 0)
 	must(t, err)
-	_, empty := serve(t, "", httpd.Options{Data: memdata.New(1, 7)})
-	_, err = b.Restore(t.Context(), empty, backup.Order{}, &backup.Progress{})
+	empty := &reopened{dir: t.TempDir(), Fixture: Fixture{Stopped: c.Stopped, Peers: c.Peers}}
+	empty.start(t)
+	_, err = b.Restore(t.Context(), empty.client, backup.Order{}, &backup.Progress{})
 	must(t, err)
-	got, err := Dump(t.Context(), empty)
+	c.checkKeyspace(t, empty.client, true)
+	got, err := Dump(t.Context(), empty.client)
 	must(t, err)
 	for _, items := range [][]Item{got, c.Backup} {
 		for i := range items { // a restore gives new versions, and turns each expiry into a TTL

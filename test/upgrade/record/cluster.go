@@ -21,6 +21,7 @@ const (
 	httpPort = 27001
 	peerPort = 27101
 	poll     = 100 * time.Millisecond
+	century  = 99 * 365 * 24 * time.Hour
 )
 
 // recorder fills a cluster. After the first error its methods do nothing.
@@ -43,6 +44,7 @@ func recordCluster(ctx context.Context, binary, dir string, offers []string) (*u
 		defer r.client.Close()
 		r.fill()
 		r.reshape()
+		r.fillKeyspace()
 		r.backUp()
 		r.describe()
 		r.crash()
@@ -116,7 +118,6 @@ func (r *recorder) put(key, value string, o client.PutOptions) (item upgrade.Ite
 }
 
 func (r *recorder) fill() {
-	const century = 99 * 365 * 24 * time.Hour
 	r.call("PATCH", "/v1/config", `{"dead_grace":"7m","merge_bytes":0,"split_load":0,"auto_balance":false,"moves_per_node":1}`, nil)
 	for i := range 60 {
 		r.put(fmt.Sprintf("%s/%02d", []string{"0", "M", "user"}[i%3], i), strings.Repeat("v", i), client.PutOptions{})
@@ -176,6 +177,34 @@ func (r *recorder) reshape() {
 	change("user/20", "/split?"+parameter+"=user/20")
 	change("user/40", "/split?"+parameter+"=user/40")
 	change("user/20", "/merge")
+}
+
+// fillKeyspace sets a rule, and creates a keyspace with a history, leases and a revoked lease.
+func (r *recorder) fillKeyspace() {
+	if !r.has("quorate keyspaces create") {
+		return
+	}
+	r.until(func(ctx context.Context) error {
+		return r.client.SetRule(ctx, client.Rule{Name: "ledger", Prefix: "ledger/", Copies: 3})
+	})
+	r.call("PUT", "/v1/keyspaces/"+upgrade.KeyspaceName, `{"quota_bytes":16777216}`, nil)
+	for id := range int64(3) {
+		r.until(func(ctx context.Context) error {
+			_, err := r.client.GrantLeaseWithID(ctx, upgrade.KeyspaceName, id+1, century)
+			return err
+		})
+	}
+	for i := range 12 { // the first four keys are written twice
+		r.put(fmt.Sprint(upgrade.KeyspaceName, "/", i%8), fmt.Sprint(i), client.PutOptions{Lease: int64(i % 4)})
+	}
+	r.call("POST", "/v1/keyspaces/"+upgrade.KeyspaceName+"/leases/1/renew", "", nil)
+	r.call("DELETE", "/v1/keyspaces/"+upgrade.KeyspaceName+"/leases/3", "", nil)
+	r.until(func(ctx context.Context) (err error) {
+		if r.fixture.Rules, err = r.client.Rules(ctx); err == nil {
+			r.fixture.Keyspace, err = upgrade.DumpKeyspace(ctx, r.client)
+		}
+		return err
+	})
 }
 
 // backUp writes a base, and an archive of the changes after it.
