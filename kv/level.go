@@ -13,6 +13,7 @@ const (
 	Level1 Level = 1 // keys, batches, and transactions in one shard
 	Level2 Level = 2 // transactions over several shards, watches, locks and backups
 	Level3 Level = 3 // node.json records the level, and older releases refuse the data directory
+	Level4 Level = 4 // docs/upgrades.md lists what it adds
 
-	LevelNewest = Level3
+	LevelNewest = Level4
 )

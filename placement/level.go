@@ -65,16 +65,25 @@ func (c *Control) FinalizeUpgrade(ctx context.Context) (kv.Level, error) {
 	if level := c.fresh(ctx).Level(); level >= kv.LevelNewest {
 		return level, nil
 	}
-	_, err := c.admin(ctx, &metapb.ControlRequest{Method: methodFinalize})
-	if kv.CodeOf(err) == kv.CodeInvalid { // the meta leader does not know the method
-		err = kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "cannot raise the level to %d: node %s runs an older release: upgrade it",
-			kv.LevelNewest, c.agent.machine.State().NodeName(uint64(c.agent.meta.Leader())))
+	// A meta leader of an older release would raise the level to its own, or not know the method.
+	for _, n := range c.Nodes(ctx) {
+		if n.Level != 0 && n.Level < kv.LevelNewest {
+			return 0, errOlderRelease(n.Name)
+		}
 	}
-	if err != nil {
+	_, err := c.admin(ctx, &metapb.ControlRequest{Method: methodFinalize})
+	if err != nil && kv.CodeOf(err) != kv.CodeInvalid {
 		return 0, err
 	}
-	c.fresh(ctx) // so that this node's next response shows the level
+	if state := c.fresh(ctx); state.Level() < kv.LevelNewest {
+		return 0, errOlderRelease(state.NodeName(uint64(c.agent.meta.Leader())))
+	}
 	return kv.LevelNewest, nil
+}
+
+func errOlderRelease(node string) error {
+	return kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "cannot raise the level to %d: node %s runs an older release: upgrade it",
+		kv.LevelNewest, node)
 }
 
 // allowConfig makes sure that every node can store the settings. Older releases do not know

@@ -54,15 +54,15 @@ func (n *Node) useLevel() error {
 	return n.raftLog.UseSegments()
 }
 
-// admit returns an error for a member of the cluster that this node must not work with. The
-// releases up to kv.Level2 all speak the first peer protocol, so the cluster's level decides which
-// of them the member runs.
+// admit returns an error for a member of the cluster that this node must not work with. A member
+// that speaks peer protocol n knows the levels up to n+1. The release of kv.Level1 speaks the first
+// protocol too, so the cluster's level decides whether the member runs that release.
 func (id *Identity) admit(member peer.PeerInfo) error {
+	if level := id.Level(); level > kv.Level(member.Protocol+1) {
+		return fmt.Errorf("node %s runs a release that does not know the cluster's level, %d: start it with a newer release", member.ID, level)
+	}
 	if member.Protocol > peer.ProtocolFirst {
 		return nil
-	}
-	if level := id.Level(); level > kv.Level2 {
-		return fmt.Errorf("node %s runs a release that does not know the cluster's level, %d: start it with a newer release", member.ID, level)
 	}
 	id.older.Store(&member)
 	return id.refuseMixed()

@@ -24,7 +24,10 @@ import (
 )
 
 // The tests in this file run released binaries. scripts/upgrade.sh builds them, and runs the tests.
-const firstRelease, lastRelease = "9119e87", "7bc3e86"
+const firstRelease = "9119e87"
+
+// rolling has the releases that may run beside this one, with their levels.
+var rolling = map[string]kv.Level{"7bc3e86": level, "5f3f477": kv.Level3}
 
 // mixed is a cluster whose nodes may run different binaries.
 type mixed struct {
@@ -155,11 +158,47 @@ func (m *mixed) useLevel2(t *testing.T) (end func()) {
 	}
 }
 
-// TestReleaseRollsForwardAndBack upgrades a cluster of the last release under writes, goes back,
+// useLevel3 creates a rule and a keyspace. The returned function works with a lease through each node,
+// and checks that the keyspace has counted every change so far.
+func (m *mixed) useLevel3(t *testing.T) (use func()) {
+	quorate(t, m.Cluster, "rules", "set", "ledger", "--prefix", "ledger/", "--copies", "3")
+	quorate(t, m.Cluster, "keyspaces", "create", "app")
+	var revision int64
+	return func() {
+		t.Helper()
+		for i := 1; i <= 3; i++ {
+			c := m.Client(t, client.Config{Endpoints: []string{m.Endpoint(i)}})
+			lease, grantErr := c.GrantLease(t.Context(), "app", time.Hour)
+			_, putErr := c.Put(t.Context(), "app/key", nil, client.PutOptions{Lease: lease.ID})
+			_, renewErr := c.RenewLease(t.Context(), "app", lease.ID)
+			revoked, err := c.RevokeLease(t.Context(), "app", lease.ID)
+			if err = errors.Join(grantErr, putErr, renewErr, err); err != nil || revoked.Deleted != 1 || revision != 0 && revoked.Revision != revision+2 {
+				t.Fatalf("through node%d, after revision %d: %+v, %v", i, revision, revoked, err)
+			}
+			revision = revoked.Revision
+		}
+	}
+}
+
+// TestReleaseRollsForwardAndBack upgrades a cluster of each release under writes, goes back,
 // upgrades again and finalizes. No request fails.
 func TestReleaseRollsForwardAndBack(t *testing.T) {
-	m := startRelease(t, lastRelease)
+	t.Parallel()
+	for commit, level := range rolling {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			rollForwardAndBack(t, commit, level)
+		})
+	}
+}
+
+func rollForwardAndBack(t *testing.T, commit string, level kv.Level) {
+	m := startRelease(t, commit)
 	m.WaitSettled(t)
+	useKeyspace := func() {}
+	if level >= kv.Level3 {
+		useKeyspace = m.useLevel3(t)
+	}
 	s, end := startSimpleClients(t, m.Cluster, 4), m.useLevel2(t)
 	finalize := func(i int) error {
 		_, err := m.Client(t, client.Config{Endpoints: []string{m.Endpoint(i)}}).FinalizeUpgrade(t.Context())
@@ -167,12 +206,14 @@ func TestReleaseRollsForwardAndBack(t *testing.T) {
 	}
 
 	m.roll(t, s, m.today, 1)
-	m.wantState(t, 1, kv.Level2, "mixed-releases")
+	m.wantState(t, 1, level, "mixed-releases")
 	if err := finalize(1); !client.IsConflict(err) {
 		t.Errorf("finalize with older nodes: %v", err)
 	}
+	useKeyspace()
 	m.roll(t, s, m.today, 2, 3)
-	m.wantState(t, 2, kv.Level2, "upgrade-not-finalized")
+	useKeyspace()
+	m.wantState(t, 2, level, "upgrade-not-finalized")
 	// The older release has to read what this one writes for a split and for settings.
 	shard, err := m.Admin().ShardOf(t.Context(), "g-client2")
 	if err != nil {
@@ -182,12 +223,14 @@ func TestReleaseRollsForwardAndBack(t *testing.T) {
 	quorate(t, m.Cluster, "config", "set", "dead_grace=7m", "merge_bytes=0")
 
 	m.roll(t, s, m.old, 3, 2, 1)
+	useKeyspace()
 	m.roll(t, s, m.today, 1, 2, 3)
-	m.wantState(t, 3, kv.Level2, "upgrade-not-finalized")
+	m.wantState(t, 3, level, "upgrade-not-finalized")
 	if err := finalize(3); err != nil {
 		t.Fatal(err)
 	}
 	m.wantState(t, 1, kv.LevelNewest, "")
+	useKeyspace()
 	s.goOn(t, 100)
 	s.end()
 	end()
@@ -203,6 +246,7 @@ func TestReleaseRollsForwardAndBack(t *testing.T) {
 // TestReleaseOfTheFirstLevel refuses to mix with the first release, and opens its data once all nodes
 // have stopped.
 func TestReleaseOfTheFirstLevel(t *testing.T) {
+	t.Parallel()
 	const advice = "stop all nodes, then start them with the new release"
 	m := startRelease(t, firstRelease, "--retention", "2h")
 	keys := []string{"0", "M", "z"}
