@@ -43,7 +43,7 @@
 // # Files
 //
 //	the server      server.go, seams.go (what it needs of a node), routes.go, exchange.go (one request)
-//	who may ask     admission.go (connections), access.go (tokens), origin.go (browsers)
+//	who may ask     admission.go (connections), access.go (tokens), origin.go and cors.go (browsers)
 //	requests        query.go, spans.go, body.go, digest.go, jsonin.go, jsonops.go
 //	their headers   headers.go, conditions.go, fence.go, requestid.go
 //	responses       problem.go (errors), jsonout.go, sse.go (server-sent events)

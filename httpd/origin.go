@@ -21,8 +21,8 @@ import (
 // without tokens serves known names only. Addresses and localhost are always safe: no
 // page can make them mean another machine.
 //
-// The console of another node of the cluster is the one page of another origin that may
-// read and write here.
+// cors.go has the exceptions: the consoles of the cluster's other nodes, and the origins that
+// the operator has allowed.
 type origins struct {
 	scheme     string // of this node's own origin: "http://" or "https://"
 	writes     http.CrossOriginProtection
@@ -125,13 +125,13 @@ func (x *exchange) checkHost() error {
 		quoted([]byte(hostOf(x.r.Host)))+"; use an IP address, or start the node with --allow-host and the name")
 }
 
-// checkOrigin refuses writes that a browser sends for a page of another origin. console
-// reports whether it is the console of another node.
-func (x *exchange) checkOrigin(console bool) error {
-	if console || x.s.origins.writes.Check(x.r) == nil {
+// checkOrigin refuses writes that a browser sends for a page of another origin, unless the
+// route is shared with that origin.
+func (x *exchange) checkOrigin(shared bool) error {
+	if shared || x.s.origins.writes.Check(x.r) == nil {
 		return nil
 	}
-	return refusal(codeCrossOrigin, "a web page of another origin cannot write here; send the request from a program, or load the page from this node's address")
+	return refusal(codeCrossOrigin, "a web page of another origin cannot write here; for the data API, start the node with --allow-origin and the page's origin")
 }
 
 // headerSameOrigin keeps pages of other origins from loading what is stored as a script

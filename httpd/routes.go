@@ -135,11 +135,11 @@ func (e *endpoint) find(name string) *method {
 // serve checks what can be checked without the body, who sent it too (invariant 7),
 // finds a place and a deadline for the request (invariant 2) and calls its handler.
 func (e *endpoint) serve(x *exchange, started time.Time) {
-	m, console := e.find(x.method), x.allowConsole()
-	if m == nil && console && x.method == http.MethodOptions {
-		x.preflight(e)
+	m := e.find(x.method)
+	if x.method == http.MethodOptions && x.preflight(e) {
 		return
 	}
+	shared := x.share(m)
 	if m == nil {
 		p := refusal(codeMethodNotAllowed, "this route takes "+e.allow)
 		p.allow = e.allow
@@ -149,7 +149,7 @@ func (e *endpoint) serve(x *exchange, started time.Time) {
 	x.s.gateway.Begin(x.r.Context(), &x.gate, gateway.Info{
 		Class: e.class, Need: m.needs, Op: m.op, Changes: m.name != http.MethodGet, Place: x.place(), Started: started,
 	})
-	if err := x.checkOrigin(console); err != nil {
+	if err := x.checkOrigin(shared); err != nil {
 		x.fail(err)
 		return
 	}

@@ -38,6 +38,9 @@ type Options struct {
 	// AllowedHosts are host names under which clients without tokens may reach this
 	// node, beside IP addresses, localhost and what the cluster's nodes advertise.
 	AllowedHosts []string
+	// AllowedOrigins are the web origins whose pages may call the data API, each as browsers
+	// send it in the header Origin.
+	AllowedOrigins []string
 	// FoundedAtLevel1 reports whether the release of kv.Level1 founded the cluster; nil = no. That
 	// release computed other fingerprints of requests, and its clusters keep them, so that they
 	// recognize a retry across the upgrade.

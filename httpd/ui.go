@@ -98,36 +98,3 @@ func (x *exchange) connectable() []string {
 	}
 	return nodes
 }
-
-// What the console of another node of the cluster may send, and see of the answers.
-var (
-	headerAllowHeaders  = []string{"Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match"}
-	headerExposeHeaders = []string{"Date, ETag, Quorate-Cluster, Quorate-Expires, Quorate-Lease, Quorate-Served-By, Quorate-Shard"}
-	headerMaxAge        = []string{"600"}
-	headerVaryOrigin    = []string{"Origin"}
-)
-
-// allowConsole reports whether a browser sent the request for the console of another node
-// of this cluster, and if so lets the page see the answer (CORS). The console goes on at
-// another node when the one that served it is down.
-func (x *exchange) allowConsole() bool {
-	origin := x.r.Header["Origin"]
-	if len(origin) != 1 || origin[0] == x.s.origins.scheme+x.r.Host || !x.s.origins.ownsOrigin(x.r.Context(), origin[0], x.s.opts.Cluster) {
-		return false
-	}
-	h := x.w.Header()
-	h["Access-Control-Allow-Origin"] = origin
-	h["Access-Control-Expose-Headers"] = headerExposeHeaders
-	h["Vary"] = headerVaryOrigin
-	return true
-}
-
-// preflight answers a browser that asks whether the console of another node may send a
-// request. Such a question comes without a token and does nothing.
-func (x *exchange) preflight(e *endpoint) {
-	h := x.w.Header()
-	h["Access-Control-Allow-Methods"] = []string{e.allow}
-	h["Access-Control-Allow-Headers"] = headerAllowHeaders
-	h["Access-Control-Max-Age"] = headerMaxAge
-	x.WriteHeader(http.StatusNoContent)
-}

@@ -3,7 +3,9 @@ package server
 import (
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/quorate-db/quorate/internal/gateway"
@@ -19,6 +21,8 @@ type Clients struct {
 	// AllowHosts are host names that clients without tokens may use for this node, in addition
 	// to IP addresses, localhost and the advertised names.
 	AllowHosts []string
+	// AllowOrigins are the web origins whose pages may call the data API.
+	AllowOrigins []string
 }
 
 // connectionsLeast reserves connections for the cluster's own tools and for scraping metrics.
@@ -33,7 +37,39 @@ func (c Clients) validate() error {
 			return fmt.Errorf("--allow-host %q: want a host name without scheme, port or wildcard", host)
 		}
 	}
+	for _, origin := range c.AllowOrigins {
+		if serializeOrigin(origin) == "" {
+			return fmt.Errorf("--allow-origin %q: want http(s)://host[:port] in ASCII, without a path or wildcard", origin)
+		}
+	}
 	return nil
+}
+
+var originPattern = regexp.MustCompile(`^(https?)://([a-z0-9_.-]+|\[[0-9a-f:]+\])(?::([1-9][0-9]{0,4}))?/?$`)
+
+// serializeOrigin returns an origin as browsers send it, or "" if the text is not an origin.
+func serializeOrigin(text string) string {
+	m := originPattern.FindStringSubmatch(strings.ToLower(text))
+	if m == nil {
+		return ""
+	}
+	scheme, host, port := m[1], m[2], m[3]
+	if port == "" || scheme == "http" && port == "80" || scheme == "https" && port == "443" {
+		return scheme + "://" + host
+	}
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
+		return ""
+	}
+	return scheme + "://" + host + ":" + port
+}
+
+// origins returns AllowOrigins as browsers send them.
+func (c Clients) origins() []string {
+	var all []string
+	for _, origin := range c.AllowOrigins {
+		all = append(all, serializeOrigin(origin))
+	}
+	return all
 }
 
 // hosts returns the names that are allowed by the configuration of this node.

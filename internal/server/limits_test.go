@@ -44,3 +44,16 @@ func TestAllowedHosts(t *testing.T) {
 		}
 	}
 }
+
+func TestAllowedOrigins(t *testing.T) {
+	for text, want := range map[string]string{
+		"https://App.Example/": "https://app.example", "https://a.example:443": "https://a.example", "http://a.example:443": "http://a.example:443",
+		"http://[::1]:5173": "http://[::1]:5173", "*": "", "null": "", "": "", "https://*.example": "", "a.example": "", "https://a.example/app": "",
+		"https://me@a.example": "", "ftp://a.example": "", "http://a.example:70000": "",
+	} {
+		c := Clients{AllowOrigins: []string{text}}
+		if err := c.validate(); (err == nil) != (want != "") || c.origins()[0] != want {
+			t.Errorf("--allow-origin %q: %q, %v", text, c.origins(), err)
+		}
+	}
+}

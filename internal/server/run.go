@@ -192,6 +192,7 @@ func (p *process) serve(ctx context.Context) error {
 
 		Origin:          p.node.origin,
 		AllowedHosts:    p.config.hosts(),
+		AllowedOrigins:  p.config.Clients.origins(),
 		FoundedAtLevel1: p.node.FoundedAtLevel1,
 	})
 	p.meter.Watch(func() metrics.Snapshot {
