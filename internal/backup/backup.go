@@ -202,14 +202,20 @@ type Progress = bulk.Progress
 func (b *Backup) Verify(ctx context.Context, p *Progress) error {
 	p.Total.Store(b.Keys)
 	var all error
+	strays := straysOf(b)
 	err := b.read(ctx, func(f part, data []byte, err error) error {
 		if err == nil {
-			_, err = f.unpack(data, func(*line) error { p.Done.Add(1); return nil })
+			_, err = f.unpack(data, func(l *line) error {
+				if p.Done.Add(1); f.after != 0 {
+					strays.note(l)
+				}
+				return nil
+			})
 		}
 		all = errors.Join(all, err)
 		return nil
 	})
-	return errors.Join(err, all, b.checkGap())
+	return errors.Join(err, all, b.checkGap(), strays.check())
 }
 
 // checkGap returns an error if the target has later changes than those that can be restored.

@@ -94,6 +94,10 @@ func (p *packer) add(l *line, item *client.Item) error {
 	return p.json.Encode(l)
 }
 
+// full reports whether the file is large enough. Content types and revisions count only once they are
+// compressed, but may be most of a file of small keys.
+func (p *packer) full() bool { return p.bytes >= fileBytes || p.buf.Len() >= fileBytes }
+
 func (p *packer) finish() ([]byte, error) {
 	err := p.zip.Close()
 	return p.buf.Bytes(), err
@@ -110,8 +114,8 @@ func (p *packer) finishChanges(h header) ([]byte, error) {
 	return append(head, body...), errors.Join(headErr, err)
 }
 
-// unpack calls each with every line of a file but its header. It returns the header, if there is one,
-// and the number of the other lines.
+// unpack calls each with every line of a file but its header, whose format the lines get. It returns
+// the header, if there is one, and the number of the other lines.
 func unpack(data []byte, each func(*line) error) (h header, lines int64, err error) {
 	unzip, err := zstd.NewReader(bytes.NewReader(data), zstd.WithDecoderConcurrency(1))
 	if err != nil {
@@ -136,6 +140,7 @@ func unpack(data []byte, each func(*line) error) (h header, lines int64, err err
 			return h, lines, fmt.Errorf("unknown type of change %q: %w", l.Type, errFormat)
 		}
 		lines++
+		l.Format = h.Format
 		if err := each(l); err != nil {
 			return h, lines, err
 		}

@@ -117,6 +117,9 @@ func (f *follower) resume(ctx context.Context) error {
 			f.since, f.keyspaces = b.Version, b.Keyspaces
 			f.noteRules(header{Format: b.Format, Rules: b.Rules})
 		}
+		if !slices.EqualFunc(b.Keyspaces, f.keyspaces, Keyspace.equal) {
+			break // the changes after this base must not lead across the change of a keyspace
+		}
 		if n := len(b.changes); n > 0 {
 			f.since = b.Through
 			last := b.parts()[len(b.Files)+n-1]
@@ -221,7 +224,7 @@ func (f *follower) catchUp(ctx context.Context, began func()) (err error) {
 		done := marks > 1 || !at.Before(now) && at.Sub(f.now()) < time.Second
 		age := time.Since(f.written)
 		due := done || age >= f.every
-		if f.out.bytes >= fileBytes || due && (f.out.keys > 0 || !reflect.DeepEqual(f.rules, f.savedRules)) || age >= quietEvery {
+		if f.out.full() || due && (f.out.keys > 0 || !reflect.DeepEqual(f.rules, f.savedRules)) || age >= quietEvery {
 			if err := f.put(ctx); err != nil {
 				return err
 			}

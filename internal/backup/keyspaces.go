@@ -20,6 +20,10 @@ const (
 	stageDropping = "dropping"
 )
 
+// loadingQuota is the quota of a keyspace during a restore. Its own may be less than its size, because a
+// quota can be lowered at any time.
+const loadingQuota int64 = kv.QuotaBytesMax
+
 // errKeyspacesChanged is returned if the keyspaces change while keys are read. A base and the changes
 // that join it all have the same keyspaces.
 var errKeyspacesChanged = errors.New("a keyspace was created, changed or dropped meanwhile")
@@ -96,6 +100,9 @@ func (r *restorer) planKeyspaces(ctx context.Context, c *client.Client, all []Ke
 			return fmt.Errorf("the cluster has a keyspace %[1]s already: 'quorate keyspaces drop %[1]s' deletes it", k.Name)
 		default:
 			l.loader = &bulk.Loader{Client: c, Keyspace: k.Name}
+			if i >= 0 && existing[i].QuotaBytes != loadingQuota { // an operator may have raised it
+				l.QuotaBytes = max(l.QuotaBytes, existing[i].QuotaBytes)
+			}
 		}
 		r.keyspaces = append(r.keyspaces, l)
 	}
@@ -108,7 +115,7 @@ func (r *restorer) createKeyspaces(ctx context.Context, c *client.Client) error 
 		if k.loader == nil {
 			continue
 		}
-		order := client.KeyspaceOrder{PrefixB64: k.Prefix, Stage: stageLoading, QuotaBytes: &k.QuotaBytes, DefaultTTL: &k.DefaultTTL, History: &k.History}
+		order := client.KeyspaceOrder{PrefixB64: k.Prefix, Stage: stageLoading, QuotaBytes: new(loadingQuota), DefaultTTL: &k.DefaultTTL, History: &k.History}
 		if err := setKeyspace(ctx, c, k.Name, order); err != nil {
 			return err
 		}
@@ -140,14 +147,16 @@ func (k *loading) load(ctx context.Context, l *line, op client.Op) error {
 	if k.loader == nil {
 		return nil
 	}
+	// Changes that an earlier release has archived have no revisions. A keyspace that was loaded at the
+	// highest revision has counted beyond it.
+	loadable := func(n int64) int64 { return min(max(n, 1), kv.RevisionMax) }
 	return k.loader.Add(ctx, client.LoadedKey{
 		Key: []byte(op.Key), Value: op.Value, ContentType: op.ContentType, TTL: kv.Duration(op.TTL), Lease: l.Lease, LeaseTTL: l.LeaseTTL,
-		// Changes that an earlier release has archived have no revisions.
-		Revision: max(l.Revision, 1), CreateRevision: max(l.CreateRevision, 1), Writes: max(l.Writes, 1),
+		Revision: loadable(l.Revision), CreateRevision: loadable(l.CreateRevision), Writes: loadable(l.Writes),
 	})
 }
 
-// openKeyspaces completes the loaded keyspaces, and opens those that were open in the backup.
+// openKeyspaces completes the loaded keyspaces, and gives them the stage and the quota of the backup.
 func (r *restorer) openKeyspaces(ctx context.Context, c *client.Client, out *Restored) error {
 	for _, k := range r.keyspaces {
 		if k.loader == nil {
@@ -165,10 +174,8 @@ func (r *restorer) openKeyspaces(ctx context.Context, c *client.Client, out *Res
 		if n > k.loader.Loaded {
 			return fmt.Errorf("keyspace %[1]s has keys from another restore or import: run 'quorate keyspaces drop %[1]s', then restore again", k.Name)
 		}
-		if k.Stage == stageOpen {
-			if err := setKeyspace(ctx, c, k.Name, client.KeyspaceOrder{Stage: stageOpen}); err != nil {
-				return err
-			}
+		if err := setKeyspace(ctx, c, k.Name, client.KeyspaceOrder{Stage: k.Stage, QuotaBytes: &k.QuotaBytes}); err != nil {
+			return err
 		}
 		out.Keyspaces++
 	}

@@ -62,6 +62,7 @@ type restorer struct {
 	rules    []client.Rule      // the latest that the backup has
 
 	keyspaces []loading
+	strays    *strays
 
 	rulesSet, rulesRefused, keyspacesKept int
 
@@ -72,9 +73,9 @@ type restorer struct {
 // Restore checks all files, then writes the rules and keys of a backup to a cluster, each once. At
 // the end it counts the keys of the cluster, and returns an error if any is missing.
 func (b *Backup) Restore(ctx context.Context, c *client.Client, o Order, p *Progress) (Restored, error) {
-	r := &restorer{order: o, progress: p, latest: map[string]outcome{}, rules: b.Rules}
+	r := &restorer{order: o, progress: p, latest: map[string]outcome{}, rules: b.Rules, strays: straysOf(b)}
 	p.Total.Store(b.Keys)
-	if err := errors.Join(r.prepare(ctx, b), b.checkGap()); err != nil {
+	if err := errors.Join(r.prepare(ctx, b), b.checkGap(), r.strays.check()); err != nil {
 		return Restored{}, err
 	}
 	if o.Existing == Refuse {
@@ -134,6 +135,7 @@ func (r *restorer) note(l *line) error {
 	if !strings.HasPrefix(key, r.order.Prefix) {
 		return nil
 	}
+	r.strays.note(l)
 	switch l.Type {
 	case client.EventDelete:
 		r.latest[key] = outcome{}
@@ -157,7 +159,7 @@ func (r *restorer) produce(ctx context.Context, b *Backup, put func(client.Op) e
 				r.progress.Done.Add(1)
 				return nil
 			}
-			if k := r.keyspaceOf(op.Key); k != nil {
+			if k := r.keyspaceOf(op.Key); k != nil && (k.Stage != stageDropping || l.Revision != 0) {
 				r.progress.Done.Add(1)
 				return k.load(ctx, l, op)
 			}
@@ -182,7 +184,8 @@ func (r *restorer) op(l *line) (client.Op, bool) {
 		return op, false
 	}
 	if !expires.IsZero() {
-		if op.TTL = time.Until(expires).Truncate(time.Millisecond); op.TTL <= 0 {
+		// The cluster's clock may have been ahead of this machine's.
+		if op.TTL = min(time.Until(expires), kv.TTLMax).Truncate(time.Millisecond); op.TTL <= 0 {
 			r.expired++
 			return op, false
 		}

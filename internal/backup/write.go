@@ -43,6 +43,7 @@ func Write(ctx context.Context, c *client.Client, t Target, p *Progress) (*Backu
 			return b, err
 		}
 		p.Total.Store(0)
+		p.Done.Store(0)
 	}
 }
 
@@ -164,12 +165,16 @@ func (w *writer) read(ctx context.Context, work <-chan client.Range) error {
 				return err
 			}
 			for i := range p.Items {
-				if err := out.add(lineOf(&p.Items[i]), &p.Items[i]); err != nil {
+				item := &p.Items[i]
+				if !belongs(item.Key, item.Revision, w.index.Keyspaces) { // a shard changes before the list does
+					return errKeyspacesChanged
+				}
+				if err := out.add(lineOf(item), item); err != nil {
 					return err
 				}
 			}
 			w.progress.Done.Add(int64(len(p.Items)))
-			if out.bytes >= fileBytes {
+			if out.full() {
 				if err := w.put(ctx, out); err != nil {
 					return err
 				}

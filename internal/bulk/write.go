@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"context"
+	"encoding/json"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -100,9 +101,8 @@ func (w *writer) write(ctx context.Context, batch []client.Op) error {
 	resent := false
 	return Patiently(ctx, func() (err error) {
 		defer func() { resent = resent || client.IsOutcomeUnknown(err) }()
-		if op := batch[0]; len(batch) == 1 && len(op.Value) > batchBytes { // it might not fit into a JSON body
-			_, err := w.client.Put(ctx, op.Key, op.Value, client.PutOptions{TTL: op.TTL, IfAbsent: op.IfAbsent, ContentType: op.ContentType})
-			return w.account(err, resent)
+		if op := batch[0]; len(batch) == 1 && len(op.Value) > batchBytes {
+			return w.account(putLarge(ctx, w.client, op), resent)
 		}
 		results, err := w.client.Batch(ctx, batch)
 		if err != nil {
@@ -119,6 +119,26 @@ func (w *writer) write(ctx context.Context, batch []client.Op) error {
 		batch = failed
 		return err
 	})
+}
+
+// putLarge applies a put whose value might not fit into a request as a JSON string. A plain put would
+// not do: a header cannot carry every content type that a key can have.
+func putLarge(ctx context.Context, c *client.Client, op client.Op) error {
+	put := map[string]any{"op": op.Kind, "key_b64": []byte(op.Key), "value_b64": op.Value}
+	if op.ContentType != "" {
+		put["content_type"] = op.ContentType
+	}
+	if op.TTL != 0 {
+		put["ttl"] = op.TTL.String()
+	}
+	if op.IfAbsent {
+		put["if_absent"] = true
+	}
+	body, err := json.Marshal(map[string]any{"then": []any{put}})
+	if err == nil {
+		_, _, err = c.TxnJSON(ctx, body, "")
+	}
+	return err
 }
 
 // account counts the result of one put. That a key exists is no error.
