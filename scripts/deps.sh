@@ -29,6 +29,10 @@ missing() { # prints the packages whose commands are missing
   command -v docker >/dev/null || echo docker.io
   docker compose version >/dev/null 2>&1 || command -v docker-compose >/dev/null || echo docker-compose
   python3 -c 'import ensurepip, pip' 2>/dev/null || echo python3-venv python3-pip
+  python3 -c 'import aiohttp' 2>/dev/null || /usr/bin/python3 -c 'import aiohttp' 2>/dev/null || echo python3-aiohttp
+  command -v tsc >/dev/null || echo node-typescript   # the JavaScript client
+  command -v npm >/dev/null || echo npm               # its package
+  command -v javac >/dev/null || echo default-jdk-headless # the example for authors of clients
   for linter in eslint flake8 mypy shellcheck; do command -v $linter >/dev/null || echo $linter; done
 }
 

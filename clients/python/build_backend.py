@@ -17,6 +17,7 @@ from typing import Dict, Optional
 HERE = pathlib.Path(__file__).resolve().parent
 VERSION = re.findall(r'^__version__ = "(.+)"', (HERE / "quorate.py").read_text("utf-8"), re.MULTILINE)[0]
 NAME = f"quorate-{VERSION}"
+AIO = "quorate/aio.py", "quorate/aio.pyi"
 METADATA = f"""Metadata-Version: 2.2
 Name: quorate
 Version: {VERSION}
@@ -26,6 +27,8 @@ Project-URL: Source, https://github.com/quorate-db/quorate
 Classifier: Programming Language :: Python :: 3
 Classifier: Typing :: Typed
 Requires-Python: >=3.8
+Provides-Extra: aio
+Requires-Dist: aiohttp>=3.8; extra == "aio"
 """.encode()
 WHEEL = b"Wheel-Version: 1.0\nGenerator: quorate\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 
@@ -37,6 +40,7 @@ def build_wheel(wheel_directory: str, config_settings: Settings = None,
     return _write_wheel(wheel_directory, {
         "quorate/__init__.py": (HERE / "quorate.py").read_bytes(),
         "quorate/__init__.pyi": (HERE / "quorate.pyi").read_bytes(),
+        **{name: (HERE / name).read_bytes() for name in AIO},
         "quorate/py.typed": b"",
     })
 
@@ -48,7 +52,7 @@ def build_editable(wheel_directory: str, config_settings: Settings = None,
 
 def build_sdist(sdist_directory: str, config_settings: Settings = None) -> str:
     files = {name: (HERE / name).read_bytes()
-             for name in ("pyproject.toml", "build_backend.py", "quorate.py", "quorate.pyi")}
+             for name in ("pyproject.toml", "build_backend.py", "quorate.py", "quorate.pyi", *AIO)}
     filename = f"{NAME}.tar.gz"
     with tarfile.open(os.path.join(sdist_directory, filename), "w:gz") as archive:
         for name, data in {**files, **_license(), "PKG-INFO": METADATA}.items():

@@ -7,7 +7,7 @@
     print(db.get("greeting").value)  # b'hello'
 
 Keys and values are bytes; arguments may also be str. Durations are seconds, a timedelta, or text such as "1h".
-Threads may share a client, and so may processes after a fork.
+Threads may share a client, and so may processes after a fork. quorate.aio has the same client for asyncio.
 """
 
 import base64
@@ -18,7 +18,9 @@ import functools
 import http.client
 import json
 import math
+import numbers
 import os
+import queue
 import random
 import re
 import selectors
@@ -28,11 +30,20 @@ import time
 import urllib.parse
 import uuid
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
+
+# Installed, this file is a package. In a checkout, Python finds quorate.aio in the directory of the same name.
+__path__ = globals().get("__path__") or [os.path.splitext(globals().get("__file__", ""))[0]]
 
 Transaction = collections.namedtuple("Transaction", "succeeded version results")
 Query = collections.namedtuple("Query", "gets ranges")
 Page = collections.namedtuple("Page", "items common_prefixes next")
+
+# The steps that a call yields to its client, and the reply to an _Attempt.
+_Attempt = collections.namedtuple("_Attempt", "endpoint method target body headers timeout waits state")
+_Pause = collections.namedtuple("_Pause", "seconds")
+_Survey = collections.namedtuple("_Survey", "endpoints timeout")
+_Answer = collections.namedtuple("_Answer", "endpoint headers body")
 
 _FAR = 3.0  # seconds: the round trip to a node that has not answered
 _QUERY = "/v1/query"
@@ -91,22 +102,19 @@ class OutcomeUnknown(Error):
     """The write may have been applied. Read the key, or repeat the call with the same idempotency_key."""
 
 
-class Client:
-    """A client of a cluster, by the addresses of some of its nodes; each serves any request.
-    ca_file is the output of 'quorate cert'. timeout bounds a call with its retries; a write that is sent
-    again is applied once. With fence, from QUORATE_FENCE, writes need the lock of 'quorate lock'.
-    Without endpoints, the QUORATE_* variables of the command line supply every argument that is None.
-    """
+class _Calls:
+    """The calls of Client and aio.Client, without their I/O. Each is a generator that yields _Attempt, _Pause and
+    _Survey, and receives their results. Anything else that it yields is an item for the caller."""
 
     cluster = None  # the id of the cluster that last answered a watch
 
     def __init__(self, endpoints=None, *, token=None, ca_file=None, timeout=None, fence=None, cert_file=None,
-                 key_file=None):
+                 key_file=None, token_file=None):
+        if token is not None and token_file is not None:
+            raise ValueError("pass token or token_file, not both")
         if endpoints is None:  # not otherwise: the token and the fence belong to the cluster of QUORATE_ENDPOINT
             endpoints = _variable("ENDPOINT") or "http://127.0.0.1:7001"
-            if token is None and _variable("TOKEN_FILE"):
-                with open(_variable("TOKEN_FILE"), encoding="utf-8-sig", errors="replace") as file:
-                    token = file.read()
+            token_file = _variable("TOKEN_FILE", token_file) if token is None else None
             token, timeout = _variable("TOKEN", token), _variable("TIMEOUT", timeout)
             ca_file, cert_file = _variable("CA_FILE", ca_file), _variable("CERT_FILE", cert_file)
             key_file = _variable("KEY_FILE", key_file)
@@ -118,29 +126,17 @@ class Client:
         self._endpoints = [_Endpoint(url.strip(), tls) for url in urls]
         if not self._endpoints:
             raise ValueError("no endpoints")
-        self._headers = {"User-Agent": "quorate-python", "Authorization": _bearer(token)}
+        self._tls, self._token, self._identity = tls, _Token(token, token_file), _Identity(self._endpoints)
         self._fence = _not_empty("fence", fence and fence.strip())
         self._timeout = 10 if timeout is None else _seconds(timeout)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *exception):
-        self.close()
-
-    def close(self):
-        """Closes the idle connections."""
-        for endpoint in self._endpoints:
-            with contextlib.suppress(IndexError):  # none is left
-                while True:
-                    endpoint.idle.pop()[0].close()
 
     def get(self, key, *, wait=None, **options):
         """Returns an Item, or raises NotFound. Options: consistency="stale", max_staleness, min_version, at.
         wait is how long to wait for the key to exist, at most 60 seconds."""
-        h, value = self._call("GET", _path(key, wait=wait, **options), wait=wait)
-        item = Item(_bytes(key), value, int(h["Quorate-Version"]), h["Content-Type"], _time(h["Quorate-Expires"]))
-        return item._in_keyspace(h["Quorate-Revision"], h["Quorate-Lease"])
+        _, h, value = yield from self._call("GET", _path(key, wait=wait, **options), wait=wait)
+        item = Item(_bytes(key), value, int(h["Quorate-Version"]), h.get("Content-Type"),
+                    _time(h.get("Quorate-Expires")))
+        return item._in_keyspace(h.get("Quorate-Revision"), h.get("Quorate-Lease"))
 
     def put(self, key, value, *, ttl=None, if_match=None, if_absent=False, wait=None, content_type=None,
             idempotency_key=None, keep_expiry=False, lease=None):
@@ -150,27 +146,26 @@ class Client:
         In a keyspace, lease is the id of a lease with which the key ends."""
         headers = {"Content-Type": content_type, "If-Match": if_match, "If-None-Match": if_absent and "*"}
         target = _path(key, ttl=ttl, wait=wait, keep_expiry=keep_expiry or None, lease=lease)
-        answer, _ = self._call("PUT", target, _bytes(value), headers, idempotency_key, wait)
-        return int(answer["Quorate-Version"])
+        answer = yield from self._call("PUT", target, _bytes(value, "value"), headers, idempotency_key, wait)
+        return int(answer.headers["Quorate-Version"])
 
     def delete(self, key, *, if_match=None, idempotency_key=None):
         """Deletes a key and reports whether it existed."""
-        answer, _ = self._call("DELETE", _path(key), None, {"If-Match": if_match}, idempotency_key)
-        return answer["Quorate-Deleted"] == "1"
+        answer = yield from self._call("DELETE", _path(key), None, {"If-Match": if_match}, idempotency_key)
+        return answer.headers.get("Quorate-Deleted") == "1"
 
     def delete_range(self, **query):
         """Deletes by prefix, by start and end, or all=True. Returns the number. atomic=True: up to 1,000, or none."""
-        return json.loads(self._call("DELETE", _target("/v1/kv", **query))[1])["deleted"]
+        return (yield from self._json("DELETE", _target("/v1/kv", **query)))["deleted"]
 
     def add(self, key, delta=1, *, ttl=None, idempotency_key=None, keep_expiry=False):
         """Adds to a counter and returns its new value. A missing key counts as 0. keep_expiry is as for put."""
         target = _path(key, op="add", delta=delta, ttl=ttl, keep_expiry=keep_expiry or None)
-        _, body = self._call("POST", target, key=idempotency_key)
-        return int(json.loads(body)["value"])
+        return int((yield from self._json("POST", target, key=idempotency_key))["value"])
 
     def touch(self, key, ttl, *, if_match=None, idempotency_key=None):
         """Lets a key expire after ttl seconds, or never if that is 0. Its value and version stay."""
-        self._call("POST", _path(key, op="touch", ttl=ttl), None, {"If-Match": if_match}, idempotency_key)
+        yield from self._call("POST", _path(key, op="touch", ttl=ttl), None, {"If-Match": if_match}, idempotency_key)
 
     def scan(self, *, limit=None, page=1000, **query):
         """Iterates over the Items with a prefix, or from start to before end. Also takes reverse, keys_only
@@ -178,7 +173,7 @@ class Client:
         left, body = float("inf") if limit is None else limit, {"next": None}
         while "next" in body and left > 0:
             target = _target("/v1/kv", **query, limit=min(page, left), cursor=body["next"])
-            body = json.loads(self._call("GET", target)[1])
+            body = yield from self._json("GET", target)
             left -= len(body["items"])
             yield from map(_item, body["items"])
 
@@ -190,7 +185,7 @@ class Client:
             raise TypeError("gets: want a list of keys")
         request = {name: _text(name, value) for name, value in options.items() if value is not None}
         request.update(gets=[_encode({"key": key}) for key in gets], ranges=list(map(_encode, ranges)))
-        body = json.loads(self._call("POST", _QUERY, json.dumps(request).encode(), _JSON)[1])
+        body = yield from self._json("POST", _QUERY, json.dumps(request).encode(), _JSON)
         return Query([_item(got) if got["found"] else None for got in body["gets"]], list(map(_page, body["ranges"])))
 
     def watch(self, since=None, *, initial=False, cluster=None, **query):
@@ -205,26 +200,31 @@ class Client:
         keys = set()  # with initial: those that the caller has
         while True:
             if initial and since is None:
-                headers, body = self._call("GET", _target("/v1/watch", initial=True, **query), read=_read_state)
+                answer = yield from self._call("GET", _target("/v1/watch", initial=True, **query), state=True)
+                body = answer.body
                 gone = keys.difference(_decode(event)["key"] for event in body["events"])
             else:
                 wait, gone = 10 if since else 1, ()  # the first answer says from where on
                 target = _target("/v1/watch", since=since, wait=wait, **query)
                 try:
-                    headers, data = self._call("GET", target, None, {"Quorate-Cluster": since and cluster}, wait=wait)
+                    answer = yield from self._call("GET", target, None, {"Quorate-Cluster": since and cluster},
+                                                   wait=wait)
                 except Error as e:
                     if not initial or e.code != "cursor_expired":
                         raise
                     since = None
                     continue
-                body = json.loads(data)
+                body = json.loads(answer.body)
             since = int(body["version"])
-            self.cluster = cluster = headers["Quorate-Cluster"] or cluster
+            self.cluster = cluster = answer.headers.get("Quorate-Cluster") or cluster
             changes = [{"type": "delete", "key": key, "version": since, "initial": True} for key in sorted(gone)]
             changes += map(_decode, body["events"])
             for change in changes if initial else ():
                 (keys.discard if change["type"] == "delete" else keys.add)(change["key"])
             yield changes, since
+            if body.get("waiting"):  # the node may be cut off
+                answer.endpoint.aside_until = time.monotonic() + 5
+                yield _Pause(0.25)
 
     def lock(self, key, *, ttl=15, wait=0, value=b""):
         """Acquires a lock and returns it as a Lock, which is renewed until it is released. Others wait for ttl if this
@@ -236,12 +236,12 @@ class Client:
             turn = min(wait - waited, 30) if wait > waited else None  # waited keeps the place in line
             try:
                 target = _path(key, ttl=ttl, wait=turn, waited=turn and waited)
-                answer, _ = self._call("PUT", target, _bytes(value), {"If-None-Match": "*"}, wait=turn)
-                version = int(answer["Quorate-Version"])
+                answer = yield from self._call("PUT", target, _bytes(value, "value"), {"If-None-Match": "*"}, wait=turn)
+                version = int(answer.headers["Quorate-Version"])
                 if _elapsed(sent) > ttl / 3:  # the lock began at some time since; renew it to know when it ends
                     sent, target = _clocks(), _path(key, op="touch", ttl=ttl)
-                    self._call("POST", target, None, {"If-Match": version}, timeout=ttl)
-                return Lock(self, key, version, ttl, sent)
+                    yield from self._call("POST", target, None, {"If-Match": version}, timeout=ttl)
+                return self._new_lock(key, version, ttl, sent)
             except ConditionFailed:
                 if time.monotonic() - began >= wait:
                     raise
@@ -250,9 +250,186 @@ class Client:
         """Applies all operations of then if all conditions of if_ hold, otherwise those of else_.
         Returns a Transaction. Without else_, a false condition raises ConditionFailed."""
         if_, then, else_ = _listed(if_), _listed(then), _listed(else_)
-        body = self._post("/v1/txn", {"if": if_, "then": then, "else": else_}, idempotency_key)
+        body = yield from self._post("/v1/txn", {"if": if_, "then": then, "else": else_}, idempotency_key)
         results = map(_decode, body["results"], then if body["succeeded"] else else_)
         return Transaction(body["succeeded"], int(body.get("version", 0)), list(results))
+
+    def batch(self, ops, *, idempotency_key=None):
+        """Applies independent operations, written as for txn, and returns the result of each. The
+        result of a failed operation is an Error, which is not raised."""
+        ops = _listed(ops)
+        body = yield from self._post("/v1/batch", {"ops": ops}, idempotency_key)
+        return list(map(_decode, body["results"], ops))
+
+    def keyspaces(self):
+        """Returns the keyspaces, as dicts with the fields of the HTTP API."""
+        return (yield from self._json("GET", "/v1/keyspaces"))["keyspaces"]
+
+    def keyspace(self, name):
+        """Returns one keyspace with its usage, or raises NotFound."""
+        return (yield from self._json("GET", _keyspace(name)))
+
+    def set_keyspace(self, name, *, prefix=None, quota_bytes=None, default_ttl=None, history=None):
+        """Creates a keyspace, or changes the given settings. Returns it."""
+        order = {"prefix": prefix, "default_ttl": default_ttl, "history": history}
+        order = _encode({field: value for field, value in order.items() if value is not None})
+        if quota_bytes is not None:
+            order["quota_bytes"] = quota_bytes
+        return (yield from self._json("PUT", _keyspace(name), json.dumps(order).encode(), _JSON, wait=45))
+
+    def drop_keyspace(self, name):
+        """Begins to delete a keyspace with all its keys."""
+        yield from self._call("DELETE", _keyspace(name))
+
+    def lease(self, keyspace, ttl):
+        """Grants a lease and returns it as a Lease, which is renewed until it is closed."""
+        sent = _clocks()
+        return self._new_lease(keyspace, (yield from _Calls.grant_lease(self, keyspace, ttl)), _seconds(ttl), sent)
+
+    def grant_lease(self, keyspace, ttl):
+        """Creates a lease that expires after ttl, at least 2 seconds, unless it is renewed. Returns its id."""
+        return int((yield from self._json("POST", _target(_keyspace(keyspace, "leases"), ttl=ttl)))["id"])
+
+    def renew_lease(self, keyspace, lease):
+        """Begins the TTL of a lease again, or raises NotFound."""
+        yield from self._call("POST", _keyspace(keyspace, "leases", lease, "renew"))
+
+    def revoke_lease(self, keyspace, lease):
+        """Deletes a lease and its keys, or raises NotFound. Returns the number of keys."""
+        return (yield from self._json("DELETE", _keyspace(keyspace, "leases", lease)))["deleted"]
+
+    def leases(self, keyspace):
+        """Iterates over the leases of a keyspace, as dicts with id, ttl in seconds, expires and the number of keys."""
+        body = {"next": None}
+        while "next" in body:
+            body = yield from self._json("GET", _target(_keyspace(keyspace, "leases"), after=body["next"]))
+            for lease in body["leases"]:
+                lease.update(id=int(lease["id"]), ttl=_seconds(lease["ttl"]), expires=_time(lease["expires"]))
+                yield lease
+
+    def _post(self, target, parts, key):
+        body = json.dumps({name: list(map(_encode, part)) for name, part in parts.items() if part})
+        return (yield from self._json("POST", target, body.encode(), _JSON, key))
+
+    def _json(self, *request, **options):
+        return json.loads((yield from self._call(*request, **options)).body)
+
+    def _call(self, method, target, body=None, headers=None, key=None, wait=None, timeout=math.inf, state=False):
+        """Sends a request, again if necessary, until it succeeds or has a final error. wait is not counted.
+        With state, the answer is a watch's stream, which is read to the end of the state."""
+        headers, writes = {"User-Agent": "quorate-python", **(headers or {})}, _writes(method, target)
+        if _not_empty("if_match", headers.get("If-Match")):
+            headers["If-Match"] = f'"{headers["If-Match"]}"'
+        if writes and not _KEYSPACE.fullmatch(target):  # changes of the cluster take neither
+            headers["Idempotency-Key"] = _not_empty("idempotency_key", key) or uuid.uuid4().hex
+            headers["Quorate-Fence"] = self._fence
+        endpoint, pause, unknown = None, 0.025, False
+        timeout, wait = min(timeout, self._timeout), _seconds(wait or 0)
+        deadline = time.monotonic() + timeout
+        yield from self._identity.check(timeout / 4)
+        while True:
+            began = time.monotonic()
+            endpoint = _nearest(self._endpoints, endpoint, began)
+            left = min(deadline - began, timeout * 0.4, 60)  # a node that has vanished must not use up the whole time
+            headers["Quorate-Timeout"] = f"{max(int((left - min(left / 10, 0.2)) * 1000), 1)}ms"
+            if not unknown:  # another token or cluster would not know the idempotency key, and write a second time
+                headers["Authorization"], headers["Quorate-Expect-Cluster"] = self._token.header(), self._identity.id
+            try:
+                answer = yield _Attempt(endpoint, method, target, body, {n: v for n, v in headers.items() if v},
+                                        max(left, 0.001) + wait, wait > 0, _State() if state else None)
+                self._identity.note(endpoint, answer.headers.get("Quorate-Cluster"))
+                return answer
+            except Error as e:
+                error, now, again = e, time.monotonic(), e.retryable
+            deadline += min(now - began, wait)
+            if not error.status or error.code in ("draining", "unavailable", "timeout", "outcome_unknown"):
+                endpoint.aside_until = now + min(max((now - began - wait) * 8, 2), 10)  # longer if it cost more time
+            unknown = unknown or error.outcome == "unknown"
+            least = error.retry_after if error.code == "overloaded" or len(self._endpoints) == 1 else 0
+            if error.code == "unauthenticated":
+                again = self._token.header(age=0) != headers["Authorization"] and not unknown
+            elif error.code == "wrong_cluster":
+                yield from self._identity.survey(timeout / 4)
+                error, now = self._identity.failure() or error, time.monotonic()
+                again = not unknown and not self._identity.mixed
+            if not again or now + max(pause, least) > deadline - 0.05:
+                if unknown and error.outcome != "unknown" and not isinstance(error, Conflict):
+                    raise _unanswered(writes, f"an earlier attempt may have been applied; the last: {error}") from error
+                raise error
+            yield _Pause(max(pause * random.uniform(0.5, 1), least))
+            pause = min(pause * 2, 1)
+
+
+def _drive(steps, stop=None):
+    """Performs the I/O of a call, yields its items and returns its result. The event stop ends it in a pause."""
+    resume, reply = steps.send, None
+    while True:
+        try:
+            step = resume(reply)
+        except StopIteration as end:
+            return end.value
+        resume, reply = steps.send, None
+        if isinstance(step, _Attempt):
+            try:
+                reply = step.endpoint.send(step)
+            except Error as e:
+                resume, reply = steps.throw, e
+        elif isinstance(step, _Survey):
+            reply = _survey(*step)
+        elif not isinstance(step, _Pause):
+            yield step
+        elif not stop:
+            time.sleep(step.seconds)
+        elif stop.wait(step.seconds):
+            return steps.close()
+
+
+def _run(steps, stop=None):
+    """Returns the result of a call that has no items."""
+    try:
+        next(_drive(steps, stop))
+    except StopIteration as end:
+        return end.value
+
+
+def _offers_calls(wrap):
+    """Returns a class decorator that adds wrap(call, iterates) for each public method of _Calls."""
+    def decorate(cls):
+        for name, call in vars(_Calls).items():
+            if callable(call) and not name.startswith("_"):
+                method = functools.wraps(call)(wrap(call, name in ("scan", "watch", "leases")))
+                method.__module__, method.__qualname__ = cls.__module__, f"{cls.__name__}.{name}"
+                setattr(cls, name, method)
+        return cls
+    return decorate
+
+
+def _blocking(call, iterates):
+    perform = _drive if iterates else _run
+    return lambda *args, **options: perform(call(*args, **options))
+
+
+@_offers_calls(_blocking)
+class Client(_Calls):
+    """A client of a cluster, by the addresses of some of its nodes; each serves any request.
+    ca_file is the output of 'quorate cert'. timeout bounds a call with its retries; a write that is sent
+    again is applied once. With fence, from QUORATE_FENCE, writes need the lock of 'quorate lock'.
+    token_file is read again when it is renewed.
+    Without endpoints, the QUORATE_* variables of the command line supply every argument that is None.
+    """
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *exception):
+        self.close()
+
+    def close(self):
+        """Closes the idle connections."""
+        for endpoint in self._endpoints:
+            with contextlib.suppress(IndexError):  # none is left
+                while True:
+                    endpoint.idle.pop()[0].close()
 
     def transact(self, decide):
         """Calls decide(get), which reads keys and returns operations as for txn, and applies these if nothing
@@ -272,7 +449,7 @@ class Client:
             item = None
             with contextlib.suppress(NotFound):
                 item = self.get(key)
-            facts.append({"key": key, "version": item.version} if item else {"key": key, "exists": False})
+            facts.append(_unchanged(key, item))
             return item
 
         try:
@@ -283,115 +460,74 @@ class Client:
             raise
         return self.txn(then, if_=facts)
 
-    def batch(self, ops, *, idempotency_key=None):
-        """Applies independent operations, written as for txn, and returns the result of each. The
-        result of a failed operation is an Error, which is not raised."""
-        ops = _listed(ops)
-        return list(map(_decode, self._post("/v1/batch", {"ops": ops}, idempotency_key)["results"], ops))
+    def _new_lock(self, *args):
+        return Lock(self, *args)
 
-    def keyspaces(self):
-        """Returns the keyspaces, as dicts with the fields of the HTTP API."""
-        return json.loads(self._call("GET", "/v1/keyspaces")[1])["keyspaces"]
-
-    def keyspace(self, name):
-        """Returns one keyspace with its usage, or raises NotFound."""
-        return json.loads(self._call("GET", _keyspace(name))[1])
-
-    def set_keyspace(self, name, *, prefix=None, quota_bytes=None, default_ttl=None, history=None):
-        """Creates a keyspace, or changes the given settings. Returns it."""
-        order = {"prefix": prefix, "default_ttl": default_ttl, "history": history}
-        order = _encode({field: value for field, value in order.items() if value is not None})
-        if quota_bytes is not None:
-            order["quota_bytes"] = quota_bytes
-        return json.loads(self._call("PUT", _keyspace(name), json.dumps(order).encode(), _JSON, wait=45)[1])
-
-    def drop_keyspace(self, name):
-        """Begins to delete a keyspace with all its keys."""
-        self._call("DELETE", _keyspace(name))
-
-    def lease(self, keyspace, ttl):
-        """Grants a lease and returns it as a Lease, which is renewed until it is closed."""
-        sent = _clocks()
-        return Lease(self, keyspace, self.grant_lease(keyspace, ttl), _seconds(ttl), sent)
-
-    def grant_lease(self, keyspace, ttl):
-        """Creates a lease that expires after ttl, at least 2 seconds, unless it is renewed. Returns its id."""
-        return int(json.loads(self._call("POST", _target(_keyspace(keyspace, "leases"), ttl=ttl))[1])["id"])
-
-    def renew_lease(self, keyspace, lease):
-        """Begins the TTL of a lease again, or raises NotFound."""
-        self._call("POST", _keyspace(keyspace, "leases", lease, "renew"))
-
-    def revoke_lease(self, keyspace, lease):
-        """Deletes a lease and its keys, or raises NotFound. Returns the number of keys."""
-        return json.loads(self._call("DELETE", _keyspace(keyspace, "leases", lease))[1])["deleted"]
-
-    def leases(self, keyspace):
-        """Iterates over the leases of a keyspace, as dicts with id, ttl in seconds, expires and the number of keys."""
-        body = {"next": None}
-        while "next" in body:
-            body = json.loads(self._call("GET", _target(_keyspace(keyspace, "leases"), after=body["next"]))[1])
-            for lease in body["leases"]:
-                lease.update(id=int(lease["id"]), ttl=_seconds(lease["ttl"]), expires=_time(lease["expires"]))
-                yield lease
-
-    def _post(self, target, parts, key):
-        body = json.dumps({name: list(map(_encode, part)) for name, part in parts.items() if part})
-        return json.loads(self._call("POST", target, body.encode(), _JSON, key)[1])
-
-    def _call(self, method, target, body=None, headers=None, key=None, wait=None, timeout=math.inf, read=None):
-        """Sends a request, again if necessary, until it succeeds or has a final error. wait is not counted."""
-        headers, writes = {**self._headers, **(headers or {})}, _writes(method, target)
-        _not_empty("if_match", headers.get("If-Match"))
-        if writes and not _KEYSPACE.fullmatch(target):  # changes of the cluster take neither
-            headers["Idempotency-Key"] = _not_empty("idempotency_key", key) or uuid.uuid4().hex
-            headers["Quorate-Fence"] = self._fence
-        headers = {name: f'"{value}"' if name == "If-Match" else value for name, value in headers.items() if value}
-        now, endpoint, pause, unknown = time.monotonic(), None, 0.025, False
-        timeout, wait = min(timeout, self._timeout), _seconds(wait or 0)
-        deadline = now + timeout
-        while True:
-            endpoint = _nearest(self._endpoints, endpoint, now)
-            left = min(deadline - now, timeout * 0.4, 60)  # a node that has vanished must not use up the whole time
-            headers["Quorate-Timeout"] = f"{max(int((left - min(left / 10, 0.2)) * 1000), 1)}ms"
-            try:
-                return endpoint.send(method, target, body, headers, left + wait, read)
-            except Error as e:
-                error, began, now = e, now, time.monotonic()
-            deadline += min(now - began, wait)
-            if not error.status or error.code in ("draining", "unavailable", "timeout", "outcome_unknown"):
-                endpoint.aside_until = now + min(max((now - began - wait) * 8, 2), 10)  # longer if it cost more time
-            unknown = unknown or error.outcome == "unknown"
-            if error.code == "overloaded" or len(self._endpoints) == 1:
-                pause = max(pause, error.retry_after)
-            if not error.retryable or now + pause > deadline - 0.05:
-                if unknown and error.outcome != "unknown" and not isinstance(error, Conflict):
-                    raise _unanswered(writes, f"an earlier attempt may have been applied; the last: {error}") from error
-                raise error
-            time.sleep(pause * random.uniform(0.5, 1))
-            now, pause = time.monotonic(), min(pause * 2, 1)
+    def _new_lease(self, *args):
+        return Lease(self, *args)
 
 
-class Lock(Client):
-    """A lock that Client.lock has acquired. It is also a client whose writes are applied only as long as the lock is
-    held; after that they raise FenceLost. version is the fencing token, and fence is for Client(fence=...) in other
-    processes. The threading.Event lost is set when the lock is gone, or could not be renewed in time."""
+class _LockCalls:
+    """The state and calls of Lock and aio.Lock. event is the class of their events."""
 
-    def __init__(self, client, key, version, ttl, renewed):
-        self._endpoints, self._headers, self._timeout = client._endpoints, client._headers, client._timeout
-        self.key, self.version, self.lost = _bytes(key), version, threading.Event()
+    def _hold(self, client, key, version, ttl, renewed, event):
+        vars(self).update(vars(client))
+        self.key, self.version, self.lost = _bytes(key), version, event()
         own = f'{urllib.parse.quote(self.key)}="{version}"'
         outer = client._fence.decode() if isinstance(client._fence, bytes) else client._fence
         self.fence = self._fence = f"{outer}, {own}" if outer else own
-        self._client, self._ttl, self._renewed, self._pid = client, ttl, renewed, os.getpid()
-        self._released = threading.Event()
-        self._keeper = threading.Thread(target=self._keep, name="quorate-lock", daemon=True)
-        self._keeper.start()
+        self._client, self._ttl, self._renewed, self._released = client, ttl, renewed, event()
 
     @property
     def held(self):
         """Whether the lock is certainly not released or expired, as far as this process knows."""
         return not self._released.is_set() and not self.lost.is_set() and self._left() > 0
+
+    def _left(self):
+        return self._ttl - _elapsed(self._renewed)
+
+    def _keep(self):
+        """Renews after each third of the TTL, counted from when the last successful renewal was sent."""
+        pause = self._left() - self._ttl * 2 / 3
+        try:
+            while True:
+                yield _Pause(max(pause, 0))
+                sent, left = _clocks(), self._left()
+                if left <= 0:
+                    break
+                try:
+                    yield from self._call("POST", _path(self.key, op="touch", ttl=self._ttl), timeout=left)
+                    self._renewed = sent
+                    pause = self._left() - self._ttl * 2 / 3
+                except Error as e:
+                    if _refused(e):
+                        break
+                    pause = min(self._left(), self._ttl / 10)
+        finally:
+            if not self._released.is_set():
+                self.lost.set()
+
+    def _delete(self, held):
+        try:
+            yield from self._client._call("DELETE", _path(self.key), None, {"If-Match": self.version},
+                                          timeout=self._ttl)
+        except Error as e:
+            if isinstance(e, Conflict) or not held:
+                self.lost.set()
+                raise _error("fence_lost", False, f"the lock {self.key!r} was lost before it was released") from e
+
+
+class Lock(_LockCalls, Client):
+    """A lock that Client.lock has acquired. It is also a client whose writes are applied only as long as the lock is
+    held; after that they raise FenceLost. version is the fencing token, and fence is for Client(fence=...) in other
+    processes. The threading.Event lost is set when the lock is gone, or could not be renewed in time."""
+
+    def __init__(self, client, key, version, ttl, renewed):
+        self._hold(client, key, version, ttl, renewed, threading.Event)
+        self._pid = os.getpid()
+        self._keeper = threading.Thread(target=_run, args=(self._keep(), self._released), name="quorate-lock",
+                                        daemon=True)
+        self._keeper.start()
 
     def release(self):
         """Ends the lock, or leaves it to expire if the cluster cannot be reached. Raises FenceLost if it was lost
@@ -401,12 +537,7 @@ class Lock(Client):
         held = self.held
         self._released.set()
         self._keeper.join()
-        try:
-            self._client._call("DELETE", _path(self.key), None, {"If-Match": self.version}, timeout=self._ttl)
-        except Error as e:
-            if isinstance(e, Conflict) or not held:
-                self.lost.set()
-                raise _error("fence_lost", False, f"the lock {self.key!r} was lost before it was released") from e
+        _run(self._delete(held))
 
     def close(self):
         """Releases the lock."""
@@ -416,38 +547,50 @@ class Lock(Client):
         with contextlib.suppress(*[FenceLost] if kind else []):  # do not hide the block's own exception
             self.release()
 
-    def _left(self):
-        return self._ttl - _elapsed(self._renewed)
 
-    def _keep(self):
-        """Renews after each third of the TTL, counted from when the last successful renewal was sent."""
-        pause = self._left() - self._ttl * 2 / 3
+class _LeaseCalls:
+    """The state and calls of Lease and aio.Lease."""
+
+    def _hold(self, client, keyspace, lease, event):
+        self.id, self.lost, self.error = lease, event(), None
+        self._client, self._keyspace, self._closed = client, keyspace, event()
+
+    def _keep(self, ttl, renewed):
+        """Renews until the cluster refuses. It spares a lease during an outage, so the TTL alone ends nothing."""
+        target, pause = _keyspace(self._keyspace, "leases", self.id, "renew"), ttl / 3 - _elapsed(renewed)
         try:
-            while not self._released.wait(max(pause, 0)):
-                sent, left = _clocks(), self._left()
+            while not self.error:
+                yield _Pause(max(pause, 0))
+                sent, left = _clocks(), ttl - _elapsed(renewed)
                 if left <= 0:
-                    break
+                    self.lost.set()
                 try:
-                    self._call("POST", _path(self.key, op="touch", ttl=self._ttl), timeout=left)
-                    self._renewed = sent
-                    pause = self._left() - self._ttl * 2 / 3
-                except FenceLost:
-                    break
-                except Error:
-                    pause = min(self._left(), self._ttl / 10)
+                    yield from self._client._call("POST", target, timeout=left if left > 0 else ttl)
+                    renewed, pause = sent, ttl / 3 - _elapsed(sent)
+                    self.lost.clear()
+                except Error as e:
+                    self.error, pause = e if _refused(e) else None, min(ttl / 10, 1)
+                    if left > 0:
+                        pause = min(pause, ttl - _elapsed(renewed))
         finally:
-            if not self._released.is_set():
+            if not self._closed.is_set():
                 self.lost.set()
 
+    def _revoke(self):
+        with contextlib.suppress(NotFound, Unavailable, OutcomeUnknown):
+            yield from _Calls.revoke_lease(self._client, self._keyspace, self.id)
 
-class Lease:
+
+class Lease(_LeaseCalls):
     """A lease that Client.lease has granted. Pass its id to put. The threading.Event lost is set when the lease is
-    gone, or could not be renewed in time."""
+    gone, or could not be renewed in time. Renewals continue through an outage, and lost is cleared if the lease has
+    survived it. They end when the cluster refuses one; error is then that Error."""
 
     def __init__(self, client, keyspace, lease, ttl, renewed):
-        self.id, self.lost = lease, threading.Event()
-        self._client, self._keyspace, self._pid, self._closed = client, keyspace, os.getpid(), threading.Event()
-        self._keeper = threading.Thread(target=self._keep, args=(ttl, renewed), name="quorate-lease", daemon=True)
+        self._hold(client, keyspace, lease, threading.Event)
+        self._pid = os.getpid()
+        self._keeper = threading.Thread(target=_run, args=(self._keep(ttl, renewed), self._closed),
+                                        name="quorate-lease", daemon=True)
         self._keeper.start()
 
     def __enter__(self):
@@ -463,26 +606,118 @@ class Lease:
             return
         self._closed.set()
         self._keeper.join()
-        with contextlib.suppress(NotFound, Unavailable, OutcomeUnknown):
-            self._client.revoke_lease(self._keyspace, self.id)
+        _run(self._revoke())
 
-    def _keep(self, ttl, renewed):
-        target, pause = _keyspace(self._keyspace, "leases", self.id, "renew"), ttl / 3 - _elapsed(renewed)
+
+class _Token:
+    """A fixed token, or the one that a file holds now."""
+
+    def __init__(self, token: "str | None", path: "str | None") -> None:
+        self.path, self.read_at = path, time.monotonic()
+        self.value = self.read() if path else _bearer(token)
+
+    def read(self) -> "str | None":
+        with open(self.path, encoding="utf-8-sig", errors="replace") as file:
+            return _bearer(file.read())
+
+    def header(self, age: float = 1) -> "str | None":
+        """Returns the header Authorization. It reads the file if the last read is older than age."""
+        if self.path and time.monotonic() - self.read_at >= age:
+            with contextlib.suppress(OSError, ValueError):  # the file is being replaced
+                self.value = self.read() or self.value
+            self.read_at = time.monotonic()
+        return self.value
+
+
+class _Identity:
+    """The cluster that a client uses. Its calls fail while the endpoints belong to different clusters."""
+
+    def __init__(self, endpoints: "list[_Endpoint]") -> None:
+        self.endpoints, self.id, self.mixed = endpoints, None, ""  # mixed describes the endpoints that disagree
+        self.due, self.surveyed, self.adopted = len(endpoints) > 1, -math.inf, -math.inf
+
+    def failure(self) -> "Error | None":
+        return _error("wrong_cluster", False, self.mixed) if self.mixed else None
+
+    def check(self, timeout: float):
+        if self.due and time.monotonic() - self.surveyed >= 1:
+            yield from self.survey(timeout)
+        if self.mixed:
+            raise self.failure()
+
+    def note(self, endpoint: "_Endpoint", cluster: "str | None") -> None:
+        if cluster:
+            endpoint.cluster, self.id = cluster, self.id or cluster
+            if cluster != self.id:
+                self.due, self.surveyed = True, -math.inf
+
+    def survey(self, timeout: float):
+        answers = yield _Survey(self.endpoints, timeout)
+        now, named = time.monotonic(), {}
+        for endpoint, cluster in answers.items():
+            if cluster:
+                endpoint.cluster, named[cluster] = cluster, endpoint.url
+        if self.id and named and self.id not in named:  # it may have been rebuilt from a backup
+            silent = [e.url for e in self.endpoints if e.cluster == self.id]
+            if silent or now - self.adopted < 60:
+                named[self.id] = silent[0] if silent else "an earlier response"
+            elif len(named) == 1:
+                self.id, self.adopted = None, now
+        if len(named) > 1:
+            which = ", ".join(f"{url} is of {cluster}" for cluster, url in named.items())
+            self.mixed = f"the endpoints belong to different clusters: {which}"
+        elif named:
+            self.id, self.mixed = next(iter(named)), ""
+        self.surveyed, self.due = now, bool(self.mixed) or not answers
+
+
+def _survey(endpoints: "list[_Endpoint]", timeout: float) -> "dict[_Endpoint, str | None]":
+    """Asks all endpoints for their cluster at once. After the first answer, the others have little time left."""
+    def ask(endpoint: _Endpoint) -> None:
         try:
-            while not self._closed.wait(max(pause, 0)):
-                sent, left = _clocks(), ttl - _elapsed(renewed)
-                if left <= 0:
-                    break
-                try:
-                    self._client._call("POST", target, timeout=left)
-                    renewed, pause = sent, ttl / 3 - _elapsed(sent)
-                except NotFound:
-                    break
-                except Error:
-                    pause = min(ttl - _elapsed(renewed), ttl / 10)
-        finally:
-            if not self._closed.is_set():
-                self.lost.set()
+            with contextlib.closing(endpoint.new(timeout=min(timeout, _FAR))) as conn:
+                conn.request("GET", "/livez")
+                with conn.getresponse() as answer:
+                    results.put({endpoint: answer.headers["Quorate-Cluster"]})
+        except (OSError, http.client.HTTPException):
+            results.put({})
+
+    results, answers, began = queue.SimpleQueue(), {}, time.monotonic()
+    with contextlib.suppress(queue.Empty, RuntimeError):  # the time is over, or no thread can start
+        for endpoint in endpoints:
+            threading.Thread(target=ask, args=(endpoint,), name="quorate-survey", daemon=True).start()
+        for _ in endpoints:
+            answers.update(results.get(timeout=max(began + min(timeout, _FAR) - time.monotonic(), 0)))
+            if answers:
+                timeout = min(timeout, 2 * (time.monotonic() - began) + 0.3)
+    return answers
+
+
+class _State:
+    """Collects the state at the beginning of a watch's stream."""
+
+    def __init__(self) -> None:
+        self.events, self.rest = [], []
+
+    def feed(self, data: bytes) -> "dict | None":
+        """Returns the state, in the form of other answers, once it is complete. Empty data ends the stream."""
+        if not data:
+            raise http.client.IncompleteRead(b"")
+        self.rest.append(data)
+        if b"\n" not in data:
+            return None
+        *lines, rest = b"".join(self.rest).split(b"\n")
+        self.rest = [rest]
+        for event in map(json.loads, lines):
+            if event["type"] == "error":
+                raise _error(**event["error"])
+            if event["type"] == "synced":
+                return {"events": self.events, "version": event["version"]}
+            if event["type"] == "snapshot":
+                self.events = []
+            elif event["type"] == "put":
+                self.events.append(event)
+        return None
 
 
 class _Endpoint:
@@ -493,6 +728,8 @@ class _Endpoint:
             raise ValueError(f"endpoint {url!r}: want http(s)://host:port")
         self.url, self.idle, self.aside_until = url, [], 0  # after a failure, others are preferred until then
         self.distance, self.calls, self.measured = 0.0, 0, (0, 0.0)  # the round trip or 0; by which process, until when
+        self.cluster = None  # the id that the node named last
+        self.origin = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
         self.age = 0.0  # seconds between the last measurement and the next
         secure, plain = functools.partial(http.client.HTTPSConnection, context=tls), http.client.HTTPConnection
         self.new = functools.partial(secure if parts.scheme == "https" else plain, parts.hostname, parts.port)
@@ -542,36 +779,64 @@ class _Endpoint:
         conn.connect()
         return conn
 
-    def send(self, method, target, body, headers, timeout, read=None):
-        """Makes one attempt and returns the headers and the body of the answer, or raises an Error.
-        For a stream, read(answer) returns the body."""
-        writes, deadline = _writes(method, target), time.monotonic() + timeout
+    def send(self, attempt):
+        """Makes one attempt and returns its _Answer, or raises an Error."""
+        deadline = time.monotonic() + attempt.timeout
         try:
-            conn = self.connect(min(timeout, 1))
+            conn = self.connect(min(attempt.timeout, 1))
         except OSError as e:
-            raise _error("unavailable", True, f"cannot connect to {self.url}: {e}") from e
+            raise _broken(attempt, False, e) from e
         try:
             conn.sock.settimeout(max(deadline - time.monotonic(), 0.001))
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # it may have answered before the end
-                conn.request(method, target, body, headers)
-            answer = conn.getresponse()
-            if read and answer.status == 200:
+                conn.request(attempt.method, attempt.target, attempt.body, attempt.headers)
+            answer, data = conn.getresponse(), None
+            if attempt.state and answer.status == 200:
                 with contextlib.closing(conn), answer:
-                    return answer.headers, read(answer)
-            data = answer.read()
+                    while not data:
+                        data = attempt.state.feed(answer.read1(65536))
+            else:
+                data = answer.read()
         except (OSError, http.client.HTTPException) as e:
             conn.close()
-            raise _unanswered(writes, f"no answer from {self.url}: {e!r}") from e
+            raise _broken(attempt, True, e) from e
         if conn.sock:  # the node keeps the connection open
             self.idle.append((conn, os.getpid()))
-        if answer.status < 300:
-            self.aside_until = 0
-            return answer.headers, data
-        with contextlib.suppress(ValueError, TypeError):  # these mean that a proxy has answered, for example
-            raise _error(**json.loads(data), retry_after=answer.headers["Retry-After"])
-        if answer.status >= 500:
-            raise _unanswered(writes, f"{self.url} answered {answer.status}: {data[:200]!r}", answer.status)
-        raise _error("invalid", False, f"{self.url} answered {answer.status}: {data[:200]!r}", status=answer.status)
+        return _answer(attempt, answer.status, answer.headers, data)
+
+
+def _answer(attempt, status, headers, data):
+    """Returns the _Answer to an attempt, or raises the Error in it."""
+    if status < 300:
+        attempt.endpoint.aside_until = 0
+        return _Answer(attempt.endpoint, headers, data)
+    seconds = headers.get("Retry-After", "")
+    seconds = seconds if re.fullmatch("[0-9]+", seconds) else None
+    with contextlib.suppress(ValueError, TypeError):  # these mean that a proxy has answered, for example
+        raise _error(**json.loads(data), retry_after=seconds)
+    detail = f"{attempt.endpoint.url} answered {status}: {data[:200]!r}"
+    if status >= 500:
+        raise _unanswered(_writes(attempt.method, attempt.target), detail, status)
+    if status == 429:
+        raise _error("overloaded", True, detail, status=status, retry_after=seconds)
+    raise _error("invalid", False, detail, status=status)
+
+
+def _broken(attempt, sent, cause):
+    """Returns the Error of an attempt that has no answer."""
+    if not sent:
+        return _error("unavailable", True, f"cannot connect to {attempt.endpoint.url}: {cause}")
+    return _unanswered(_writes(attempt.method, attempt.target), f"no answer from {attempt.endpoint.url}: {cause!r}")
+
+
+def _refused(error):
+    """Reports whether a renewal has failed for a reason that no retry changes."""
+    return not error.retryable and error.status < 500
+
+
+def _unchanged(key, item):
+    """Returns the condition that a key is still as it was read."""
+    return {"key": key, "version": item.version} if item else {"key": key, "exists": False}
 
 
 def _nearest(endpoints: "list[_Endpoint]", failed: object, now: float) -> _Endpoint:
@@ -625,8 +890,10 @@ def _bearer(token):
 def _seconds(duration):
     if isinstance(duration, datetime.timedelta):
         return duration.total_seconds()
-    if not isinstance(duration, str):
+    if isinstance(duration, numbers.Number):
         return duration
+    if not isinstance(duration, str):
+        raise TypeError(f"duration {duration!r}: want seconds, a timedelta, or text such as 90s")
     part = r"([0-9]+(?:\.[0-9]+)?)(ms|us|ns|[wdhms])"
     if not re.fullmatch(f"0|(?:{part})+", duration):
         raise ValueError(f"duration {duration!r}: want a time such as 90s, 1h30m or 30d")
@@ -648,26 +915,12 @@ def _listed(ops):
     return [{**op} for op in ops or ()]
 
 
-def _read_state(stream):
-    """Reads the state at the beginning of a watch's stream, and returns it in the form of other answers."""
-    events = []
-    for line in stream:
-        if not line.endswith(b"\n"):
-            break
-        event = json.loads(line)
-        if event["type"] == "error":
-            raise _error(**event["error"])
-        if event["type"] == "synced":
-            return {"events": events, "version": event["version"]}
-        if event["type"] == "snapshot":
-            events = []
-        elif event["type"] == "put":
-            events.append(event)
-    raise http.client.IncompleteRead(b"")
-
-
-def _bytes(data):
-    return data.encode() if isinstance(data, str) else bytes(memoryview(data))
+def _bytes(data, name="key"):
+    try:
+        return data.encode() if isinstance(data, str) else bytes(memoryview(data))
+    except TypeError:
+        raise TypeError(f"{name}: want str or bytes, not {type(data).__name__}; "
+                        "convert it with str() or json.dumps()") from None
 
 
 def _time(text):
@@ -701,7 +954,7 @@ def _text(name, value):
 def _encode(op):
     """Returns the JSON form of an operation, a condition or a range."""
     binary = ("key", "value", "prefix", "start", "end", "delimiter")
-    data = {name + "_b64": base64.b64encode(_bytes(op[name])).decode() for name in binary if name in op}
+    data = {name + "_b64": base64.b64encode(_bytes(op[name], name)).decode() for name in binary if name in op}
     rest = {name: value for name, value in op.items() if name + "_b64" not in data}
     return {**data, **{name: value if isinstance(value, bool) or name == "limit" else _text(name, value)
                        for name, value in rest.items()}}

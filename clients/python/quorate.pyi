@@ -93,7 +93,8 @@ class Client:
 
     def __init__(self, endpoints: Union[str, Iterable[str], None] = None, *, token: Optional[str] = None,
                  ca_file: Optional[_Path] = None, timeout: Optional[_Duration] = None, fence: Optional[str] = None,
-                 cert_file: Optional[_Path] = None, key_file: Optional[_Path] = None) -> None: ...
+                 cert_file: Optional[_Path] = None, key_file: Optional[_Path] = None,
+                 token_file: Optional[_Path] = None) -> None: ...
 
     def __enter__(self: _Self) -> _Self: ...
 
@@ -169,6 +170,7 @@ class Client:
 class Lease:
     id: int
     lost: threading.Event
+    error: Optional[Error]
 
     def __init__(self, client: Client, keyspace: str, lease: int, ttl: float, renewed: Tuple[float, float]) -> None: ...
 

@@ -5,6 +5,8 @@ import http.server
 import json
 import math
 import os
+import pathlib
+import tempfile
 import threading
 import time
 import unittest
@@ -20,16 +22,18 @@ class Node(http.server.BaseHTTPRequestHandler):
             with contextlib.suppress(OSError):
                 self.server.probe(self)
             return
+        if self.headers["Quorate-Expect-Cluster"] not in (None, self.server.cluster):
+            return self.refuse(421, "wrong_cluster")
         self.server.requests.append(self)
         with contextlib.suppress(OSError):  # the client has given up
             self.server.script(self)
 
     do_GET = do_PUT = do_POST = do_DELETE = serve
 
-    def answer(self, *lines, status=200, cluster="c1"):
+    def answer(self, *lines, status=200, cluster=None):
         self.send_response(status)
         self.send_header("Quorate-Version", "7")
-        self.send_header("Quorate-Cluster", cluster)
+        self.send_header("Quorate-Cluster", cluster or self.server.cluster)
         self.end_headers()
         self.wfile.write("".join(json.dumps(line) + "\n" for line in lines).encode())
 
@@ -47,18 +51,20 @@ def put(key):
     return {"type": "put", "key": key, "value": "v", "version": "3"}
 
 
-class Test(unittest.TestCase):
-    def node(self, *steps):
+class Scripted(unittest.TestCase):
+    def node(self, *steps, cluster="c1"):
         """Starts a node that answers with one step after the other, and then repeats the last."""
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Node)
         server.requests, server.url = [], f"127.0.0.1:{server.server_port}"
-        server.probes, server.probe = [], Node.answer
+        server.probes, server.probe, server.cluster = [], Node.answer, cluster
         server.script = lambda request: steps[min(len(server.requests), len(steps)) - 1](request)
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
         return server
 
+
+class Test(Scripted):
     def test_failed_node_is_avoided(self):
         for failure in Node.hang, lambda request: request.refuse(503, "unavailable"):
             bad, good = self.node(failure), self.node(Node.answer)
@@ -142,3 +148,119 @@ class Test(unittest.TestCase):
         with quorate.Client(node.url) as db, self.assertRaisesRegex(quorate.Error, "cursor_expired"):
             next(db.watch(5, cluster="old"))
         self.assertEqual(node.requests[0].headers["Quorate-Cluster"], "old")
+
+    def test_wrong_types_are_named(self):
+        with quorate.Client(self.node(Node.answer).url) as db:
+            self.assertRaisesRegex(TypeError, "value: want str or bytes, not int", db.put, "n", 5)
+            self.assertRaisesRegex(TypeError, "key: want str or bytes, not NoneType", db.get, None)
+            self.assertRaisesRegex(TypeError, "value: .* not dict", db.batch, [{"op": "put", "key": "k", "value": {}}])
+            self.assertRaisesRegex(TypeError, "duration", db.put, "k", "v", ttl=b"1h")
+
+
+class TestClusters(Scripted):
+    def test_two_clusters_are_not_mixed(self):
+        first, stray = self.node(Node.answer), self.node(Node.answer, cluster="c2")
+        with quorate.Client([first.url, stray.url], timeout=60) as db:
+            for _ in range(20):  # the survey may miss a slow node, but the client must not use both
+                with contextlib.suppress(quorate.Error):
+                    db.put("k", "v")
+            self.assertFalse(first.requests and stray.requests)
+            with self.assertRaisesRegex(quorate.Error, f"different clusters.*{stray.url} is of c2") as caught:
+                for _ in range(1000):
+                    db.put("k", "v")
+            self.assertEqual((caught.exception.code, caught.exception.outcome), ("wrong_cluster", "not-applied"))
+            stray.cluster = first.cluster = db._identity.id or "c1"
+            db._identity.surveyed -= 1
+            db.put("k", "v")
+
+    def test_node_that_founds_another_cluster_is_noticed(self):
+        nodes = [self.node(Node.answer) for _ in range(2)]
+        with quorate.Client([node.url for node in nodes], timeout=60) as db:
+            while not all(node.requests for node in nodes):
+                db.put("k", "v")
+            nodes[0].cluster, nodes[0].requests = "c2", []
+            with self.assertRaisesRegex(quorate.Error, "different clusters"):
+                for _ in range(10000):
+                    db.put("k", "v")
+        self.assertEqual(nodes[0].requests, [])
+
+    def test_rebuilt_cluster_is_adopted_once(self):
+        node = self.node(Node.answer)
+        with quorate.Client(node.url, timeout=60) as db:
+            db.put("k", "v")
+            node.cluster = "c2"
+            db.put("k", "v")
+            node.cluster = "c1"  # a load balancer over two clusters
+            self.assertRaisesRegex(quorate.Error, "different clusters", db.put, "k", "v")
+
+    def test_write_in_doubt_is_not_sent_to_a_rebuilt_cluster(self):
+        node = self.node(Node.answer, lambda request: setattr(node, "cluster", "c2"), Node.answer)
+        with quorate.Client(node.url, timeout=60) as db:
+            db.put("k", "v")
+            self.assertRaises(quorate.OutcomeUnknown, db.put, "k", "v")
+        self.assertEqual(len(node.requests), 2)
+
+
+class TestTokenFile(Scripted):
+    def setUp(self):
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.file = pathlib.Path(directory.name, "token")
+        self.file.write_text("old\n")
+
+    def renew_and_refuse(self, request):
+        self.file.write_text("new\n")
+        request.refuse(401, "unauthenticated")
+
+    def sent(self, node):
+        return [request.headers["Authorization"].split()[1] for request in node.requests]
+
+    def test_refused_token_is_read_again(self):
+        node = self.node(self.renew_and_refuse, Node.answer, self.renew_and_refuse)
+        with quorate.Client(node.url, token_file=self.file, timeout=60) as db:
+            db.put("k", "v")
+            self.assertRaises(quorate.Denied, db.put, "k", "v")
+        self.assertEqual(self.sent(node), ["old", "new", "new"])
+
+    def test_file_is_read_again_and_may_be_missing(self):
+        node = self.node(Node.answer)
+        with quorate.Client(node.url, token_file=self.file) as db:
+            for change in lambda: self.file.write_text(""), self.file.unlink, lambda: self.file.write_text("new"):
+                change()
+                db._token.read_at -= 1
+                db.put("k", "v")
+        self.assertEqual(self.sent(node), ["old", "old", "new"])
+
+    def test_write_in_doubt_keeps_its_token(self):
+        """Idempotency keys belong to a token, so another token would write a second time."""
+        node = self.node(lambda request: None, self.renew_and_refuse, Node.answer)
+        with quorate.Client(node.url, token_file=self.file, timeout=60) as db:
+            self.assertRaises(quorate.OutcomeUnknown, db.put, "k", "v")
+            db.put("k", "v")
+        self.assertEqual(self.sent(node), ["old", "old", "new"])
+
+    def test_refused_renewal_is_reported_at_once(self):
+        node = self.node(lambda request: request.refuse(401, "unauthenticated"))
+        with quorate.Client(node.url) as db:
+            lock = quorate.Lock(db, "k", 7, 3600, tuple(clock - 1800 for clock in quorate._clocks()))
+            self.assertTrue(lock.lost.wait(60))
+
+
+class TestLeases(Scripted):
+    def test_lease_is_renewed_through_an_outage(self):
+        def serve(request):
+            request.refuse(*refusal) if refusal else request.answer()
+
+        refusal = 503, "unavailable"
+        node = self.node(lambda request: request.answer({"id": "5", "deleted": 0}), serve)
+        with quorate.Client(node.url) as db, db.lease("app", 0.3) as lease:
+            self.assertTrue(lease.lost.wait(60))
+            refusal, deadline = None, time.monotonic() + 60
+            while lease.lost.is_set():
+                self.assertLess(time.monotonic(), deadline)
+                time.sleep(0.01)
+            self.assertIsNone(lease.error)
+            refusal = 404, "not_found"
+            lease._keeper.join(60)
+            self.assertTrue(lease.lost.is_set())
+            self.assertIsInstance(lease.error, quorate.NotFound)

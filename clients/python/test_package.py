@@ -16,7 +16,7 @@ import quorate
 HERE = pathlib.Path(__file__).resolve().parent
 PROGRAM = """
 import datetime
-from quorate import Client, ConditionFailed
+from quorate import Client, ConditionFailed, aio
 
 with Client() as db, db.lock("k", ttl=datetime.timedelta(seconds=5), wait="1m") as lock:
     try:
@@ -27,6 +27,12 @@ with Client() as db, db.lock("k", ttl=datetime.timedelta(seconds=5), wait="1m") 
     db.put("k", 5)  # wrong
     db.get("k").value + "text"  # wrong
     db.scan(prefx="a")  # wrong
+
+async def main() -> None:
+    async with aio.Client() as db, db.lock("k") as lock:
+        print([item.value async for item in lock.scan(prefix="a")], (await db.lease("app", 5)).id)
+        await lock.put("k", 5)  # wrong
+        db.get("k").value  # wrong
 """
 
 
@@ -62,6 +68,8 @@ class Test(unittest.TestCase):
             self.call(python, "-m", "pip", "install", "--force-reinstall", *source)
             path = self.call(python, "-c", "import quorate; quorate.Client().close(); print(quorate.__file__)")
             self.assertEqual("site-packages" in path, "-e" not in source, path)
+            error = self.call(python, "-c", "try: import quorate.aio\nexcept ImportError as e: print(e)")
+            self.assertIn("needs aiohttp", error)
 
         (self.dir / "program.py").write_text(PROGRAM)
         report = self.call("mypy", "--strict", "--python-executable", python, "program.py", status=1)
@@ -84,11 +92,22 @@ class Test(unittest.TestCase):
             real = classes[name]
             if hasattr(real, "_fields"):
                 self.assertEqual(tuple(fields), real._fields)
-            public = {member for member in vars(real) if member[0] != "_" and not hasattr(real.__base__, member)}
+            inherited = dir(real.__bases__[-1]) if name != "Client" else ()
+            public = {member for member in vars(real) if member[0] != "_" and member not in inherited}
             self.assertLessEqual(public, {*fields, *methods}, name)
             for method, declared in methods.items():
                 function = getattr(real, method)
-                self.compare(declared, inspect.getfullargspec(getattr(function, "fget", function)))
+                self.compare(declared, inspect.getfullargspec(inspect.unwrap(getattr(function, "fget", function))))
+
+    def test_stubs_of_aio_agree(self):
+        """The classes of quorate.aio have the methods of those in quorate, with the same parameters."""
+        def methods(path):
+            return {(cls.name, node.name.replace("__a", "__")): ast.dump(node.args) if node.name != "transact" else ""
+                    for cls in ast.parse((HERE / path).read_text()).body
+                    if isinstance(cls, ast.ClassDef) and cls.name in ("Client", "Lock", "Lease")
+                    for node in cls.body if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef))}
+
+        self.assertEqual(methods("quorate/aio.pyi"), methods("quorate.pyi"))
 
     def compare(self, declared, real):
         self.assertEqual([arg.arg for arg in declared.args], real.args)

@@ -26,6 +26,9 @@ func startPython(t *testing.T, module string, env ...string) <-chan error {
 	if err != nil {
 		sample.Unavailable(t, "%v", err)
 	}
+	if module == "test_aio" {
+		python = harness.PythonWith(t, "aiohttp")
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*harness.WaitMax)
 	cmd := exec.CommandContext(ctx, python, "-B", "-W", "error", "-m", "unittest", "-v", module)
 	cmd.Dir = filepath.Join(harness.Root(t), "clients", "python")
@@ -93,10 +96,12 @@ func TestPythonPackage(t *testing.T) {
 	}
 }
 
-// TestPythonClientSecured runs the same tests over HTTPS, with a token.
+// TestPythonClientSecured runs the same tests, and those of the asyncio client, over HTTPS with a token.
 func TestPythonClientSecured(t *testing.T) {
 	n := startSecured(t, true)
-	if err := <-startPython(t, "test_quorate", "QUORATE_ENDPOINT="+n.endpoint, "QUORATE_TOKEN="+n.token, "QUORATE_CA_FILE="+n.ca); err != nil {
-		t.Fatal(err)
+	for _, module := range []string{"test_quorate", "test_aio"} {
+		if err := <-startPython(t, module, "QUORATE_ENDPOINT="+n.endpoint, "QUORATE_TOKEN="+n.token, "QUORATE_CA_FILE="+n.ca); err != nil {
+			t.Error(err)
+		}
 	}
 }
