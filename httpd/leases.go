@@ -38,6 +38,11 @@ func (x *exchange) pathKeyspace() (kv.KeyspaceInfo, error) {
 	if err != nil {
 		return kv.KeyspaceInfo{}, err
 	}
+	for _, k := range admin.Keyspaces(x.ctx()) {
+		if k.Wanted.Name == x.match.Vars["id"] && x.gate.MayUse(k.Span()) {
+			return k, nil
+		}
+	}
 	k, err := x.namedKeyspace(admin)
 	if err != nil && !x.gate.MaySee(kv.Span{}) { // the caller must not learn whether it exists
 		err = keyspaceForbidden()
@@ -189,5 +194,5 @@ func withoutPrefix(err error) error {
 }
 
 func keyspaceForbidden() error {
-	return refusal(kv.CodeForbidden, "the token does not allow this: it needs the role reader on the whole keyspace, and writer to change it")
+	return refusal(kv.CodeForbidden, "the token does not allow this: it needs the role reader on the keys of the lease, and writer to change it; the list needs the whole keyspace")
 }

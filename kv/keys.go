@@ -69,6 +69,9 @@ func SizeOf(txn *kvpb.Txn) (parts, size int) {
 		parts++
 		size += len(op.GetKey()) + len(op.GetValue()) + len(op.GetEndKey())
 	}
+	for _, r := range txn.GetWritable() {
+		size += len(r.Start) + len(r.End)
+	}
 	return max(1, parts), size
 }
 

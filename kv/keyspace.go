@@ -42,6 +42,8 @@ func Refused(reason kvpb.Reason, outcome Outcome, detail string) *Error {
 		code = CodeTooLarge
 	case kvpb.Reason_REASON_SEVERAL_SHARDS:
 		code = CodeCrossShardTxn
+	case kvpb.Reason_REASON_LEASE_FORBIDDEN:
+		code = CodeForbidden
 	}
 	return &Error{Code: code, Outcome: outcome, Detail: detail, Reason: reason}
 }
@@ -57,7 +59,7 @@ func ReasonOf(err error) kvpb.Reason {
 // NeedsKeyspace reports whether a transaction uses anything that only a keyspace has. It then needs
 // EntryFormat3, and cannot span shards.
 func NeedsKeyspace(txn *kvpb.Txn) bool {
-	if txn.GetKeyspace() != "" {
+	if txn.GetKeyspace() != "" || len(txn.GetWritable()) > 0 {
 		return true
 	}
 	for g := range GuardsOf(txn) {
@@ -75,7 +77,7 @@ func NeedsKeyspace(txn *kvpb.Txn) bool {
 
 func opNeedsKeyspace(op *kvpb.Op) bool {
 	return op != nil && (op.Kind >= kvpb.OpKind_OP_TXN && op.Kind <= kvpb.OpKind_OP_LOAD ||
-		op.Lease != 0 || op.KeepValue || op.KeepLease || op.Txn != nil || op.Revision != 0 || op.DueMs != 0 || op.Loaded != nil)
+		op.Lease != 0 || op.KeepValue || op.KeepLease || op.Txn != nil || op.Revision != 0 || op.DueMs != 0 || op.Loaded != nil || op.Read)
 }
 
 // CheckKeyspace returns an error if the rules of a keyspace are incomplete or beyond a limit.

@@ -174,5 +174,5 @@ const (
 	// ComparedKeysMax bounds the keys in the range of a comparison, NestingMax the depth of transactions
 	// inside a transaction.
 	ComparedKeysMax = 10_000
-	NestingMax      = 8
+	NestingMax      = 128
 )

@@ -59,7 +59,7 @@ func TestWalkKnowsEveryNestedMessage(t *testing.T) {
 		}
 	}
 	if want := []string{
-		"guards", "then", "quorate.kv.Op.txn", "quorate.kv.Op.loaded", "otherwise", "quorate.kv.Op.txn", "quorate.kv.Op.loaded", // Loaded has only numbers
+		"guards", "then", "quorate.kv.Op.txn", "quorate.kv.Op.loaded", "otherwise", "quorate.kv.Op.txn", "quorate.kv.Op.loaded", "writable", // Loaded has only numbers
 	}; !slices.Equal(nested, want) {
 		t.Errorf("a transaction nests %v, but GuardsOf and OpsOf visit %v", nested, want)
 	}

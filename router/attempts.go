@@ -25,7 +25,8 @@ const largeBytes = 64 << 10
 type attempts struct {
 	r  *Router
 	op Op
-	// large is set for a write of more than largeBytes. It waits its turn at a full queue.
+	// large is set for a write of more than largeBytes, and for renewals and revocations of leases. It
+	// waits its turn at a full queue.
 	large bool
 
 	// doubt means that an attempt of a write may have been applied, or that the latest attempt

@@ -26,7 +26,10 @@ func (r *Router) Batch(ctx context.Context, txns []*kvpb.Txn, id *kvpb.RequestID
 	ctx, cancel := bounded(ctx)
 	defer cancel()
 	b := &batch{r: r, out: out}
-	own := r.identify(id, txns)
+	var own requestID // renewals need none: they may be repeated, and are too many to remember
+	if id != nil || !only(kvpb.OpKind_OP_RENEW, txns) {
+		own = r.identify(id, txns)
+	}
 	for _, i := range pending {
 		b.todo = append(b.todo, operation{txn: txns[i], at: i, id: own})
 	}
@@ -121,6 +124,9 @@ func (b *batch) run(ctx context.Context, ops []operation) {
 	for i, o := range ops {
 		txns[i], ordinals[i] = o.txn, uint32(o.at)
 		a.doubt, a.doubtful = a.doubt || o.doubt, max(a.doubtful, o.doubtful)
+	}
+	if ops[0].id == (requestID{}) {
+		ordinals = nil
 	}
 	c, err := newCommand(txns, ops[0].id, ordinals)
 	var result *kvpb.Result

@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"slices"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -9,7 +10,7 @@ import (
 
 // ReadKeyspace has the shard of the keyspace with a prefix answer a read, which may also count keys or ask
 // for leases. A keyspace is one shard, so the answer is one state. It ignores the views and MinVersion of
-// opts. Served.Node is the shard's leader as far as this node knows it.
+// opts. Served.Node is the shard's leader as far as this node knows it; after a stale read, that may be a guess.
 func (r *Router) ReadKeyspace(ctx context.Context, prefix []byte, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error) {
 	ctx, cancel := bounded(ctx)
 	defer cancel()
@@ -35,6 +36,15 @@ func (r *Router) ReadKeyspace(ctx context.Context, prefix []byte, req *kvpb.Read
 
 func (r *Router) readKeyspaceOnce(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, error) {
 	if opts.Consistency == kv.Stale {
+		// What is compacted at one replica will be at all, so that refusal needs no leader.
+		req.At, req.MinVersion = uint64(opts.At), uint64(opts.At)
+		switch resp, err := r.local.Read(kv.ShardID(d.Shard), req); {
+		case err != nil:
+		case resp.Status == kvpb.Status_STATUS_OK:
+			return resp, nil
+		case resp.Reason == kvpb.Reason_REASON_COMPACTED:
+			return nil, kv.Refused(resp.Reason, kv.OutcomeNone, resp.Detail)
+		}
 		if resp, _, err := r.readStale(ctx, a, d, req, kv.ReadOptions{At: opts.At}); err == nil {
 			return resp, nil
 		}
@@ -48,4 +58,25 @@ func (r *Router) readKeyspaceOnce(ctx context.Context, a *attempts, d *kvpb.Shar
 		return nil, kv.Refused(resp.Reason, kv.OutcomeNone, resp.Detail)
 	}
 	return resp, r.readRefusal(kv.ShardID(d.Shard), node, resp)
+}
+
+// nestingLevel3 is how deep transactions may be nested at kv.Level3.
+const nestingLevel3 = 8
+
+// keyspaceFormat is formatOf for a transaction that needs a keyspace, and is nested at a depth.
+func keyspaceFormat(txn *kvpb.Txn, depth int) uint32 {
+	needs4 := func(op *kvpb.Op) bool {
+		return op.GetRead() || op.GetTxn() != nil && keyspaceFormat(op.Txn, depth+1) == kv.EntryFormat4
+	}
+	if depth > nestingLevel3 || len(txn.Writable) > 0 || slices.ContainsFunc(txn.Then, needs4) || slices.ContainsFunc(txn.Otherwise, needs4) {
+		return kv.EntryFormat4
+	}
+	return kv.EntryFormat3
+}
+
+// only reports whether there are transactions, and each is one operation of a kind.
+func only(kind kvpb.OpKind, txns []*kvpb.Txn) bool {
+	return len(txns) > 0 && !slices.ContainsFunc(txns, func(txn *kvpb.Txn) bool {
+		return len(txn.GetThen()) != 1 || len(txn.Otherwise) > 0 || txn.Then[0].GetKind() != kind
+	})
 }

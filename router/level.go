@@ -16,7 +16,8 @@ func formatOf(txns ...*kvpb.Txn) uint32 {
 	format := uint32(kv.EntryFormatPlain)
 	for _, txn := range txns {
 		if kv.NeedsKeyspace(txn) {
-			return kv.EntryFormat3
+			format = max(format, keyspaceFormat(txn, 0))
+			continue
 		}
 		for g := range kv.GuardsOf(txn) {
 			format = max(format, guardFormat(g))

@@ -25,6 +25,7 @@ type applier struct {
 	indexed bool
 	// countLive is Command.CountLive of the command that is being applied.
 	countLive bool
+	format    uint32 // of the entry that is being applied
 
 	heads    map[string]*keptHead   // the newest records of keys, as this batch leaves them
 	cache    *headCache             // and as earlier calls left them
@@ -313,7 +314,7 @@ func (a *applier) entry(e *kv.Entry, commands []decodedCommand) (kv.EntryResult,
 	st.applied.NowMs = max(st.applied.NowMs, e.Stamp.NowMs)
 	out := kv.EntryResult{Results: make([][]byte, len(commands))}
 	version := e.Stamp.Version
-	a.shape.seen = false
+	a.shape.seen, a.format = false, e.Format
 	for i, c := range commands {
 		encoded, err := a.command(c, version)
 		if err != nil {

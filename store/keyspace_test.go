@@ -3,6 +3,9 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +26,8 @@ type spaced struct {
 	r   *Replica
 	l   *logWriter
 	log []kv.Entry
+
+	format uint32 // of the next entries
 }
 
 func newPlain(t *testing.T) *spaced {
@@ -46,6 +51,7 @@ func newSpaced(t *testing.T, stage kvpb.KeyspaceStage) *spaced {
 func (s *spaced) send(c *kvpb.Command) *kvpb.Result {
 	s.t.Helper()
 	s.log = append(s.log, s.l.entry(c))
+	s.log[len(s.log)-1].Format = s.format
 	return decodeResult(s.t, mustApply(s.t, s.r, s.log[len(s.log)-1])[0].Results[0])
 }
 
@@ -360,4 +366,121 @@ func TestKeyspaceFormatsArePinned(t *testing.T) {
 	key := stateKey(testShard)
 	pinned.Bytes(t, "state", stateFormatKeyspace, append(key, sealedState(nil, key, s.r.current.Load())...))
 	pinned.Bytes(t, "image", stateFormatKeyspace, s.image())
+}
+
+// lockFor has an attempt lock a key or a range for reading, as a fence does.
+func (s *spaced) lockFor(attempt uint64, key, end string) {
+	s.t.Helper()
+	at := attemptOf(attempt, &kvpb.LockedKey{Key: []byte(key), EndKey: []byte(end)})
+	s.want(s.send(&kvpb.Command{Kind: kvpb.CommandKind_COMMAND_LOCK, Attempt: at}), kvpb.Status_STATUS_OK)
+}
+
+func TestLocksHoldUpOnlyTheLeasesOfTheirKeys(t *testing.T) {
+	s := newSpaced(t, kvpb.KeyspaceStage_STAGE_OPEN)
+	for id, key := range []string{"k/a", "k/m", "k/y", "k/z"} {
+		s.do(0, grant(int64(id+1), 2000))
+		s.do(0, leased(key, int64(id+1)))
+	}
+	s.lockFor(1, "k/", "k/b")
+	s.lockFor(2, "k/m", "")
+	for _, kind := range []kvpb.OpKind{kvpb.OpKind_OP_RENEW, kvpb.OpKind_OP_REVOKE} {
+		s.format = kv.EntryFormat3 // as older releases apply it
+		s.want(s.send(write(then(aboutLease(kind, 4)))), kvpb.Status_STATUS_LOCKED)
+		s.format = kv.EntryFormat4
+		s.do(0, aboutLease(kind, 4))
+	}
+	s.do(0, aboutLease(kvpb.OpKind_OP_RENEW, 1))
+	s.pass(2 * time.Second)
+	for _, want := range []kvpb.Status{kvpb.Status_STATUS_OK, kvpb.Status_STATUS_LOCKED} {
+		c, _ := s.r.RevokeCommand(s.l.nowMs, 0)
+		s.want(s.send(c), want)
+	}
+	if s.item("k/a") == nil || s.item("k/m") == nil || s.status().Leases != 2 {
+		t.Fatalf("got %v, want the two leases whose keys are locked", s.status())
+	}
+}
+
+func TestLeasesOfLimitedCallers(t *testing.T) {
+	s := newSpaced(t, kvpb.KeyspaceStage_STAGE_OPEN)
+	as := func(prefix string, reason kvpb.Reason, op *kvpb.Op) {
+		t.Helper()
+		txn := then(op)
+		txn.Writable = []*kvpb.KeyRange{{Start: []byte("a"), End: []byte("b")}, {Start: []byte(prefix), End: kv.PrefixEnd([]byte(prefix))}}
+		if res := s.txn(txn); res.Reason != reason {
+			t.Fatalf("%s, %v: got %v, want %v", prefix, op, res, reason)
+		}
+	}
+	const forbidden = kvpb.Reason_REASON_LEASE_FORBIDDEN
+	as("k/m/", 0, grant(-1, 2000))
+	as("k/m/", 0, leased("k/m/1", -1))
+	for _, other := range []string{"k/a/", "k/z/"} {
+		as(other, forbidden, leased(other+"1", -1))
+		as(other, forbidden, aboutLease(kvpb.OpKind_OP_RENEW, -1))
+		as(other, forbidden, aboutLease(kvpb.OpKind_OP_REVOKE, -1))
+	}
+	pinned.Bytes(t, "limited-lease", kv.EntryFormat4, s.image())
+	as("k/m/", 0, aboutLease(kvpb.OpKind_OP_RENEW, -1))
+	as("k/m/", 0, aboutLease(kvpb.OpKind_OP_REVOKE, -1))
+
+	// Anyone may attach keys to the lease of a writer of the whole keyspace, but not delete its others.
+	as("k/", 0, grant(2, 2000))
+	as("k/", 0, leased("k/secret", 2))
+	as("k/m/", 0, leased("k/m/1", 2))
+	as("k/m/", forbidden, aboutLease(kvpb.OpKind_OP_REVOKE, 2))
+	as("k/", 0, aboutLease(kvpb.OpKind_OP_REVOKE, 2))
+}
+
+func TestOperationsReadWhatIsSmall(t *testing.T) {
+	s := newPlain(t)
+	s.rules(&kvpb.Keyspace{Name: "k", Stage: kvpb.KeyspaceStage_STAGE_OPEN, QuotaBytes: kv.QuotaBytesDefault})
+	s.do(0, put("k/a", "1"), put("k/b", "2"), put("k/c", "3"), put("k/large", strings.Repeat("v", readBytesMax)))
+	s.do(0, del("k/c"))
+	reading := func(key, end string) *kvpb.Op {
+		return &kvpb.Op{Kind: kvpb.OpKind_OP_READABLE, Key: []byte(key), EndKey: []byte(end), Read: true}
+	}
+	replace := put("k/a", "4")
+	replace.Read = true
+	res := s.do(0, replace, del("k/b"), put("k/c", "5"), reading("k/", "k/d"), reading("k/b", ""), reading("k/", "k0"))
+	var got []string
+	for _, op := range res.Ops {
+		text := fmt.Sprint(op.Read != nil)
+		for _, item := range op.Read.GetItems() {
+			text += fmt.Sprintf(" %s=%s@%d", item.Key, item.Value, item.Revision)
+		}
+		got = append(got, text)
+	}
+	if want := []string{"true k/a=1@2", "false", "false", "true k/a=4@4 k/c=5@4", "true", "false"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// What a replica remembers of earlier counts gives the numbers of a scan, at any revision.
+func TestCountsAgreeWithScans(t *testing.T) {
+	s, rng := newPlain(t), rand.New(rand.NewPCG(1, 2))
+	s.rules(&kvpb.Keyspace{Name: "k", Stage: kvpb.KeyspaceStage_STAGE_OPEN, QuotaBytes: kv.QuotaBytesDefault})
+	key := func() string { return fmt.Sprintf("k/%03d", rng.IntN(1000)) }
+	remembered := 0
+	for round := range 150 {
+		var ops []*kvpb.Op
+		for range 20 {
+			ops = append(ops, put(key(), "v"), put(key(), "w"), del(key()))
+		}
+		s.do(0, ops[:1+rng.IntN(len(ops))]...)
+		if s.pass(time.Second); round%20 == 0 {
+			s.sweepAll(SweepPolicy{History: time.Duration(1+rng.IntN(20)) * time.Second})
+		}
+		for range 4 {
+			has := s.status()
+			at := max(1, has.CompactedRevision, has.Revision-rng.Int64N(2)*rng.Int64N(30))
+			start, end := []byte(key()), []byte([]string{key(), "k0"}[rng.IntN(2)])
+			want := s.read(&kvpb.ReadRequest{AtRevision: at, Scan: &kvpb.Scan{Start: start, End: end, Limit: 1000, KeysOnly: true}}).Items
+			remembered += len(s.r.counted.Load().within(kv.Span{Start: start, End: end}))
+			if got := s.read(&kvpb.ReadRequest{AtRevision: at, Count: &kvpb.Count{Start: start, End: end}}).Count; got != int64(len(want)) {
+				t.Fatalf("round %d: [%s, %s) at revision %d of %d: counted %d, want %d", round, start, end, at, has.Revision, got, len(want))
+			}
+		}
+	}
+	if remembered < 500 {
+		t.Errorf("only %d blocks were used again", remembered)
+	}
 }

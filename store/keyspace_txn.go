@@ -3,9 +3,11 @@ package store
 import (
 	"bytes"
 	"cmp"
+	"slices"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/store/engine"
 )
 
 var errSeveralShards = because(kvpb.Reason_REASON_SEVERAL_SHARDS, "a transaction that writes in a keyspace cannot name keys outside of it")
@@ -46,6 +48,71 @@ func spanOf(op *kvpb.Op) kv.Span {
 	default:
 		return kv.Span{Start: op.Key, End: after(op.Key)}
 	}
+}
+
+// lockedInKeyspace returns a lock on a key that a transaction may change, nil if there is none. Locks in a
+// keyspace only read (K3), so they hold up nothing else. Entries before kv.EntryFormat4 wait for more.
+func (a *applier) lockedInKeyspace(t *kvpb.Txn) (lock *kvpb.Attempt, err error) {
+	for op := range kv.OpsOf(t) {
+		if op.Kind == kvpb.OpKind_OP_REVOKE {
+			lock, err = a.lockOnLease(op.Lease)
+		} else if kv.WritesKeys(op.Kind) {
+			lock, err = a.lockIn(op.Key, spanOf(op).End, nil)
+		}
+		if lock != nil || err != nil {
+			break
+		}
+	}
+	return lock, err
+}
+
+// A command returns at most readBytesMax of what its operations read, because every replica reads it and
+// remembers it with the request. Each key that is looked at costs readKeyBytes, even a deleted one.
+const (
+	readBytesMax = 64 << 10
+	readKeyBytes = 256
+)
+
+// readSmall evaluates Op.Read. It leaves out.Read nil if there is too much to read.
+func (a *applier) readSmall(op *kvpb.Op, out *kvpb.OpResult, left *budget) error {
+	keys := [][]byte{op.Key}
+	if len(op.EndKey) > 0 {
+		keys = nil
+		for _, p := range a.st.piecesIn(op.Key, op.EndKey) {
+			err := a.eachKey(&p, op.Key, op.EndKey, func(it engine.Iterator) (bool, error) {
+				key, _, parsed := parseDataKey(nil, it.Key())
+				if !parsed {
+					return false, errChecksum
+				}
+				keys, left.read = append(keys, key), left.read+readKeyBytes
+				return left.read <= readBytesMax, nil
+			})
+			if err != nil || left.read > readBytesMax {
+				return err
+			}
+		}
+		keys = slices.CompactFunc(a.withPending(keys, op.Key, op.EndKey), bytes.Equal)
+	}
+	found := &kvpb.Items{}
+	for _, key := range keys {
+		t, err := a.touch(key)
+		if err != nil {
+			return err
+		}
+		if !t.now.exists() {
+			continue
+		}
+		if left.read += len(key) + t.now.valueLen; left.read > readBytesMax {
+			return nil
+		}
+		item, err := a.item(t)
+		if err != nil {
+			return err
+		}
+		found.Items = append(found.Items, item)
+	}
+	out.Read = found
+	return nil
 }
 
 // choose evaluates the guards of the transactions inside a branch, before any operation runs.
@@ -222,6 +289,9 @@ func (a *applier) revisionsFor(op *kvpb.Op, t *touched) (*revised, error) {
 			return nil, errNoLease(op.Lease)
 		}
 		l, err = a.grant(op.Lease, op.Loaded.LeaseTtlMs)
+	}
+	if err == nil && l.Limited {
+		err = a.mayUse(l.Lease)
 	}
 	if err != nil {
 		return nil, err

@@ -2,16 +2,26 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/store/engine"
 )
 
+// decodeLease reads the row of a lease. That of a limited one has a fifth number, and needs kv.Level4.
 func decodeLease(key, content []byte) (*kvpb.Lease, error) {
-	l := &kvpb.Lease{Id: numberOf(key, 0)}
-	return l, readNumbers(content, &l.TtlMs, &l.DeadlineMs, &l.KeyCount, &l.Bytes)
+	l, f := &kvpb.Lease{Id: numberOf(key, 0)}, fieldReader{rest: content}
+	f.numbers(&l.TtlMs, &l.DeadlineMs, &l.KeyCount, &l.Bytes)
+	if len(f.rest) > 0 {
+		l.Limited = f.number() == 1
+	}
+	if f.err != nil || len(f.rest) > 0 {
+		return l, errChecksum
+	}
+	return l, nil
 }
 
 // readLease returns nil if there is no such lease.
@@ -56,23 +66,19 @@ func queryLeases(src iterSource, s *state, q *kvpb.LeaseQuery) (out []*kvpb.Leas
 
 // RevokeCommand returns the command that revokes leases which are due at nowMs, and whether any is. It
 // uses one version for each of its transactions. sinceMs is the time since which holders have been able
-// to renew without a break; a lease is spared for kv.LeaseSpared after it.
+// to renew without a break; a lease is spared for kv.LeaseSpared after it. Leases with a locked key come
+// last and by themselves, because a shard refuses the whole command for one lock.
 func (r *Replica) RevokeCommand(nowMs, sinceMs int64) (*kvpb.Command, bool) {
 	if st := r.current.Load(); !st.isOpen() || st.ks.leases == 0 {
 		return nil, false
 	}
 	c := &kvpb.Command{Kind: kvpb.CommandKind_COMMAND_WRITE}
 	err := r.inView(func(v view) error {
-		var due []int64
-		err := eachRow(sameView{v.it}, v.state, tableDeadlines, nil, bigEndian(max(nowMs, 0)+1), func(key, content []byte) (bool, error) {
-			var ttlMs int64
-			err := readNumbers(content, &ttlMs)
-			if nowMs-sinceMs >= kv.LeaseSpared(ttlMs).Milliseconds() || planted.On(planted.LeasesNotSpared) {
-				due = append(due, numberOf(key, 1))
-			}
-			return len(due) < kv.OpsMax, err
-		})
-		for keys := int64(0); err == nil && len(due) > 0 && keys < sweepItemsMax; due = due[1:] {
+		due, err := r.dueLeases(v, nowMs, sinceMs)
+		if err == nil && v.locked != 0 {
+			due, err = v.unlockedFirst(due)
+		}
+		for keys := int64(0); err == nil && len(due) > 0 && len(c.Txns) < kv.OpsMax && keys < sweepItemsMax; due = due[1:] {
 			var l *kvpb.Lease
 			l, err = readLease(sameView{v.it}, v.state, due[0])
 			keys += l.GetKeyCount()
@@ -90,6 +96,51 @@ func (r *Replica) RevokeCommand(nowMs, sinceMs int64) (*kvpb.Command, bool) {
 	return c, true
 }
 
+// dueLeases returns the first kv.OpsMax leases that are due, or all of them if some may be locked.
+func (r *Replica) dueLeases(v view, nowMs, sinceMs int64) (due []int64, err error) {
+	from, below := r.deadlinesFrom.Load(), max(nowMs, 0)+1
+	if from >= below {
+		return nil, nil
+	}
+	first := min(below, v.applied.NowMs) // later entries set later deadlines
+	err = eachRow(sameView{v.it}, v.state, tableDeadlines, bigEndian(from), bigEndian(below), func(key, content []byte) (bool, error) {
+		var ttlMs int64
+		err := readNumbers(content, &ttlMs)
+		first = min(first, numberOf(key, 0))
+		if nowMs-sinceMs >= kv.LeaseSpared(ttlMs).Milliseconds() || planted.On(planted.LeasesNotSpared) {
+			due = append(due, numberOf(key, 1))
+		}
+		return len(due) < kv.OpsMax || v.locked != 0, err
+	})
+	if err == nil {
+		r.deadlinesFrom.Store(max(first, 0))
+	}
+	return due, err
+}
+
+// unlockedFirst returns the first kv.OpsMax leases without a locked key, or all if there is no such lease.
+func (v view) unlockedFirst(leases []int64) (free []int64, err error) {
+	var locked []kv.Span
+	err = visitAttempts(sameView{v.it}, &v.layout, tableLocks, func(lock *kvpb.Attempt) bool {
+		locked = append(locked, kv.Span{Start: lock.Keys[0].Key, End: endOf(lock.Keys[0])})
+		return true
+	})
+	for i := 0; i < len(leases) && len(free) < kv.OpsMax && err == nil; i++ {
+		var keys [][]byte
+		keys, err = attachedKeys(sameView{v.it}, v.state, leases[i])
+		if !slices.ContainsFunc(locked, func(s kv.Span) bool {
+			at, _ := slices.BinarySearchFunc(keys, s.Start, bytes.Compare)
+			return at < len(keys) && s.Contains(keys[at])
+		}) {
+			free = append(free, leases[i])
+		}
+	}
+	if len(free) == 0 {
+		return leases, err
+	}
+	return free, err
+}
+
 // heldLease is a lease in a transaction.
 type heldLease struct {
 	*kvpb.Lease
@@ -102,8 +153,18 @@ func (a *applier) lease(id int64) (*heldLease, error) {
 	if l := a.txn.leases[id]; l != nil {
 		return l, nil
 	}
-	l, err := readLease(a.newest(), &a.st, id)
-	if l == nil || err != nil {
+	key := a.st.row(tableLeases, id)
+	value, closer, err := a.newest().Get(key)
+	if errors.Is(err, engine.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	var l *kvpb.Lease
+	if value, err = unseal(key, value); err == nil {
+		l, err = decodeLease(key, value)
+	}
+	if err := closeWith(closer, err); err != nil {
 		return nil, err
 	}
 	return a.hold(l, l.DeadlineMs), nil
@@ -131,7 +192,54 @@ func (a *applier) grant(id, ttlMs int64) (*heldLease, error) {
 	if n >= kv.LeasesMax {
 		return nil, because(kvpb.Reason_REASON_TOO_MANY_LEASES, "a keyspace has at most %d leases", kv.LeasesMax)
 	}
-	return a.hold(&kvpb.Lease{Id: id, TtlMs: ttlMs, DeadlineMs: a.expiry(ttlMs)}, 0), nil
+	return a.hold(&kvpb.Lease{Id: id, TtlMs: ttlMs, DeadlineMs: a.expiry(ttlMs), Limited: len(a.unwritable()) > 0}, 0), nil
+}
+
+// unwritable returns the parts of the keyspace that the transaction's caller may not write.
+func (a *applier) unwritable() (gaps []kv.Span) {
+	if len(a.txn.writable) == 0 {
+		return nil
+	}
+	rest := kv.ShardSpan(a.st.desc)
+	for _, r := range a.txn.writable {
+		if !rest.Overlaps(kv.Span{Start: r.Start, End: r.End}) {
+			continue
+		}
+		if bytes.Compare(rest.Start, r.Start) < 0 {
+			gaps = append(gaps, kv.Span{Start: rest.Start, End: r.Start})
+		}
+		if len(r.End) == 0 || !rest.Contains(r.End) {
+			return gaps
+		}
+		rest.Start = r.End
+	}
+	return append(gaps, rest)
+}
+
+// mayUse returns a refusal if a lease has a key that the transaction's caller may not write.
+func (a *applier) mayUse(l *kvpb.Lease) error {
+	for _, gap := range a.unwritable() {
+		upper := kv.PrefixEnd(bigEndian(l.Id))
+		if len(gap.End) > 0 {
+			upper = append(bigEndian(l.Id), gap.End...)
+		}
+		err := eachRow(a.newest(), &a.st, tableAttached, append(bigEndian(l.Id), gap.Start...), upper, func(_, _ []byte) (bool, error) {
+			return false, because(kvpb.Reason_REASON_LEASE_FORBIDDEN, "lease %d has a key that the token may not write", l.Id)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lockOnLease returns a lock on a key of a lease, nil if there is none.
+func (a *applier) lockOnLease(id int64) (lock *kvpb.Attempt, err error) {
+	keys, err := attachedKeys(a.newest(), &a.st, id)
+	for i := 0; i < len(keys) && lock == nil && err == nil; i++ {
+		lock, err = a.lockIn(keys[i], after(keys[i]), nil)
+	}
+	return lock, err
 }
 
 // leaseOp evaluates OP_GRANT, OP_RENEW and OP_REVOKE.
@@ -152,7 +260,11 @@ func (a *applier) leaseOp(op *kvpb.Op, out *kvpb.OpResult) error {
 		return nil
 	case l == nil:
 		return errNoLease(op.Lease)
-	case op.Kind == kvpb.OpKind_OP_RENEW:
+	}
+	if err := a.mayUse(l.Lease); err != nil {
+		return err
+	}
+	if op.Kind == kvpb.OpKind_OP_RENEW {
 		l.DeadlineMs, out.Lease = a.expiry(l.TtlMs), l.Lease
 		return nil
 	}
@@ -236,7 +348,11 @@ func (a *applier) writeLease(l *heldLease) {
 		a.batch.Delete(st.row(tableLeases, l.Id))
 		return
 	}
-	a.setRow(st.row(tableLeases, l.Id), l.TtlMs, l.DeadlineMs, l.KeyCount, l.Bytes)
+	numbers := []int64{l.TtlMs, l.DeadlineMs, l.KeyCount, l.Bytes}
+	if l.Limited {
+		numbers = append(numbers, 1)
+	}
+	a.setRow(st.row(tableLeases, l.Id), numbers...)
 	if moved {
 		a.setRow(st.row(tableDeadlines, l.DeadlineMs, l.Id), l.TtlMs)
 	}

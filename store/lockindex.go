@@ -102,6 +102,12 @@ func (a *applier) lockedFor(txns []*kvpb.Txn) (*kvpb.Attempt, error) {
 		return nil, nil
 	}
 	for _, t := range txns {
+		if a.format >= kv.EntryFormat4 && a.st.isKeyspace() {
+			if lock, err := a.lockedInKeyspace(t); lock != nil || err != nil {
+				return lock, err
+			}
+			continue
+		}
 		for key, end := range named(t) {
 			if lock, err := a.lockIn(key, end, nil); lock != nil || err != nil {
 				return lock, err

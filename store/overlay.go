@@ -47,6 +47,7 @@ type overlay struct {
 	held     map[*kvpb.Op]bool // whether the guards of a nested transaction held
 	compact  int64             // the compacted revision that it asks for
 	compared int               // keys in the ranges that it has compared
+	writable []*kvpb.KeyRange  // see kvpb.Txn
 }
 
 // overlayIndexFrom is the length from which the list has an index.

@@ -23,11 +23,15 @@ func (r *Replica) Read(req *kvpb.ReadRequest) *kvpb.ReadResponse {
 	if r.damage.Load() == &errDiffers {
 		return failedRead(errDiffers)
 	}
+	counted := r.counted.Load() // first, so that it is not newer than the view
 	v, err := r.view()
 	if err != nil {
 		return r.corruptRead(err)
 	}
 	resp, err := v.read(req)
+	if err == nil && req.Count != nil && resp.Status == kvpb.Status_STATUS_OK {
+		err = r.count(v, counted, req, resp)
+	}
 	if err := closeWith(v.it, err); err != nil {
 		return r.corruptRead(err)
 	}
@@ -99,10 +103,12 @@ func (v view) read(req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
 			return nil, err
 		}
 	}
-	if resp.Status == kvpb.Status_STATUS_OK {
-		if err := v.figures(req, at, resp); err != nil {
+	if req.Leases != nil && resp.Status == kvpb.Status_STATUS_OK {
+		leases, err := queryLeases(sameView{v.it}, v.state, req.Leases)
+		if err != nil {
 			return nil, err
 		}
+		resp.Leases = leases
 	}
 	if req.Digest && resp.Status == kvpb.Status_STATUS_OK {
 		sum, err := v.digest()

@@ -1,13 +1,11 @@
 package store
 
 import (
-	"bytes"
 	"fmt"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/kv/planted"
-	"github.com/quorate-db/quorate/store/engine"
 )
 
 // revised is what a record of a keyspace has beside the rest. It is zero elsewhere.
@@ -168,55 +166,4 @@ func (v view) resolve(req *kvpb.ReadRequest, resp *kvpb.ReadResponse) (refused b
 		err = errChecksum // the state and the rows do not agree
 	}
 	return false, err
-}
-
-// countKeys returns how many keys of a range exist at a version.
-func (v view) countKeys(c *kvpb.Count, at kv.Version) (n int64, err error) {
-	toEnd := len(c.End) == 0 || len(v.desc.End) > 0 && bytes.Compare(c.End, v.desc.End) >= 0
-	if at >= v.applied.LastVersion && toEnd && bytes.Compare(c.Start, v.desc.Start) <= 0 {
-		return v.counters.keys, nil
-	}
-	if len(c.End) > 0 && bytes.Compare(c.Start, c.End) >= 0 {
-		return 0, nil
-	}
-	for _, p := range v.piecesIn(c.Start, c.End) {
-		v.it.SetBounds(p.dataSpan(c.Start, c.End))
-		found, err := countLive(v.it, at)
-		if err != nil {
-			return 0, err
-		}
-		n += found
-	}
-	return n, nil
-}
-
-func countLive(it engine.Iterator, at kv.Version) (n int64, err error) {
-	var prefix []byte
-	for ok := it.First(); ok; {
-		prefix = append(prefix[:0], it.Key()[:len(it.Key())-versionBytes]...)
-		if versionOf(it.Key()) > at {
-			ok = it.SeekGE(appendVersion(prefix, at))
-			continue
-		}
-		value, err := it.Value()
-		if err != nil {
-			return 0, err
-		}
-		if len(value) > checksumBytes+1 { // only a tombstone is that short, and checking values would take most of the time
-			n++
-		}
-		ok = skipKey(it, prefix)
-	}
-	return n, it.Error()
-}
-
-// figures answers the count and the leases that a read asks for.
-func (v view) figures(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadResponse) (err error) {
-	if req.Count != nil {
-		resp.Count, err = v.countKeys(req.Count, at)
-	}
-	if req.Leases != nil && err == nil {
-		resp.Leases, err = queryLeases(sameView{v.it}, v.state, req.Leases)
-	}
-	return err
 }

@@ -22,6 +22,7 @@ type budget struct {
 	bytes   int // of values that OP_GET answers
 	deletes int // of keys by OP_DELETE_RANGE
 	deleted int // keys that it has removed so far; a keyspace has its own limit
+	read    int // what operations with Op.Read have cost so far
 }
 
 func newBudget() budget { return budget{bytes: kv.CommandBytesMax, deletes: rangeDeletesMax} }
@@ -68,6 +69,7 @@ func (a *applier) guardAndRun(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.Tx
 	if no := a.accepts(t); no != nil {
 		return refused(no, v)
 	}
+	a.txn.writable = t.Writable
 	res := &kvpb.TxnResult{Status: kvpb.Status_STATUS_OK, CommittedVersion: uint64(v)}
 	failed, current, err := a.guards(t.Guards, v)
 	if err != nil {
@@ -183,6 +185,11 @@ func containsVersion(versions []uint64, v kv.Version) bool {
 
 // op evaluates one operation over what the transaction has done so far.
 func (a *applier) op(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget) error {
+	if op.Read {
+		if err := a.readSmall(op, out, left); err != nil {
+			return err
+		}
+	}
 	if op.Kind == kvpb.OpKind_OP_DELETE_RANGE {
 		return a.deleteRange(op, out, left)
 	}

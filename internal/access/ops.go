@@ -12,9 +12,15 @@ func AppendTxn(ops []Op, txn *kvpb.Txn) []Op {
 		ops = append(ops, opOfGuard(g))
 	}
 	for o := range kv.OpsOf(txn) {
+		if o.GetRead() {
+			ops = append(ops, Op{Act: Read, Ranged: len(o.EndKey) > 0, Key: o.Key, End: o.EndKey})
+		}
 		// These reach no key themselves. The operations inside an OP_TXN follow it.
 		if kind := o.GetKind(); kind != kvpb.OpKind_OP_TXN && kind != kvpb.OpKind_OP_READABLE {
-			ops = append(ops, opOf(o))
+			op := opOf(o)
+			// The shard compares the keys of the lease with those that the caller may write.
+			op.Any = len(txn.Writable) > 0 && kind >= kvpb.OpKind_OP_GRANT && kind <= kvpb.OpKind_OP_REVOKE
+			ops = append(ops, op)
 		}
 	}
 	return ops

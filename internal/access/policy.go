@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
 // Act is a kind of operation.
@@ -31,6 +32,7 @@ const (
 type Op struct {
 	Act    Act
 	Ranged bool
+	Any    bool // with Ranged: one key of the range is enough
 	Key    []byte
 	End    []byte
 }
@@ -55,6 +57,8 @@ func (op *Op) Needs() string {
 	show := func(key []byte) string { return strconv.Quote(string(key[:min(len(key), keyShownMax)])) }
 	end := kv.PrefixEnd(op.Key)
 	switch {
+	case op.Any:
+		return text + "a key with the prefix " + show(op.Key)
 	case !op.Ranged:
 		return text + "the key " + show(op.Key)
 	case len(op.Key) == 0 && len(op.End) == 0:
@@ -100,6 +104,15 @@ func (p *Policy) Allows(ops ...Op) bool {
 	return true
 }
 
+// Writable returns the keys that may be written, in ascending order.
+func (p *Policy) Writable() []*kvpb.KeyRange {
+	out := make([]*kvpb.KeyRange, len(p.write))
+	for i, s := range p.write {
+		out[i] = &kvpb.KeyRange{Start: s.start, End: s.end}
+	}
+	return out
+}
+
 func (p *Policy) allows(op *Op) bool {
 	switch op.Act {
 	case Read:
@@ -138,6 +151,11 @@ type spans []span
 
 // cover reports whether all keys that an operation names are within.
 func (s spans) cover(op *Op) bool {
+	if op.Any {
+		return slices.ContainsFunc(s, func(one span) bool {
+			return kv.Span{Start: op.Key, End: op.End}.Overlaps(kv.Span{Start: one.start, End: one.end})
+		})
+	}
 	i := sort.Search(len(s), func(i int) bool { return bytes.Compare(s[i].start, op.Key) > 0 }) - 1
 	if op.Ranged && len(op.End) > 0 && bytes.Compare(op.End, op.Key) <= 0 {
 		return true // it has no keys

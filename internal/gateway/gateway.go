@@ -12,6 +12,8 @@ type Options struct {
 	Data   Data
 	Access Access // nil: requests need no token, and may do everything
 	Limits Limits
+	// Level returns the cluster's level; nil: kv.Level3.
+	Level func() kv.Level
 	// Now is the clock that dates request ids and expires tokens; nil: time.Now.
 	Now func() time.Time
 	// Count, if not nil, is called when an operation on keys has ended. It must not block.
@@ -46,6 +48,9 @@ func New(opts Options) *Gateway {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
+	if opts.Level == nil {
+		opts.Level = func() kv.Level { return kv.Level3 }
+	}
 	l := &opts.Limits
 	l.setDefaults()
 	return &Gateway{
@@ -65,6 +70,9 @@ func New(opts Options) *Gateway {
 
 // Limits returns the limits in force, with their defaults.
 func (g *Gateway) Limits() Limits { return g.opts.Limits }
+
+// Level returns the cluster's level.
+func (g *Gateway) Level() kv.Level { return g.opts.Level() }
 
 // Open reports whether requests are accepted without a token.
 func (g *Gateway) Open() bool { return g.opts.Access == nil }

@@ -15,6 +15,22 @@ func (r *Request) MaySee(keys kv.Span) bool {
 	return r.mayRead(keys) == nil || r.may(access.Op{Act: access.View}) == nil
 }
 
+// MayUse reports whether the caller may read any key of a keyspace, and so has business with its leases.
+func (r *Request) MayUse(keys kv.Span) bool {
+	return r.may(access.Op{Act: access.Read, Ranged: true, Any: true, Key: keys.Start, End: keys.End}) == nil
+}
+
+// limitLeases tells the shard which keys the caller may write, if a transaction uses a lease. Before
+// kv.Level4, only a writer of the whole keyspace changes leases.
+func (r *Request) limitLeases(txn *kvpb.Txn) {
+	for op := range kv.OpsOf(txn) {
+		if op.GetLease() != 0 && r.who != nil && r.g.Level() >= kv.Level4 {
+			txn.Writable = r.who.Policy.Writable()
+			return
+		}
+	}
+}
+
 // statusWait bounds how long KeyspaceStatus waits for a shard.
 const statusWait = 2 * time.Second
 

@@ -3,9 +3,9 @@ package gateway
 import (
 	"context"
 	"iter"
+	"slices"
 
-	"google.golang.org/protobuf/proto"
-
+	"github.com/quorate-db/quorate/internal/access"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -36,8 +36,9 @@ type KeyspaceData interface {
 	ReadKeyspace(ctx context.Context, prefix []byte, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error)
 }
 
-// ReadKeyspace reads keys, their number or leases from the keyspace with a prefix. Leases need a reader of
-// the whole keyspace. The keys count as with HoldRange.
+// ReadKeyspace reads keys, their number or leases from the keyspace with a prefix. A lease
+// needs a reader of its keys, and the list of leases one of the whole keyspace. The keys count as with
+// HoldRange.
 func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error) {
 	var spans []kv.Span
 	for _, key := range req.Gets {
@@ -49,17 +50,45 @@ func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.Rea
 	if c := req.Count; c != nil {
 		spans = append(spans, kv.Span{Start: c.Start, End: c.End})
 	}
-	if req.Leases != nil || len(spans) == 0 {
-		spans = append(spans, kv.Span{Start: prefix, End: kv.PrefixEnd(prefix)})
+	leases, whole := req.Leases, kv.Span{Start: prefix, End: kv.PrefixEnd(prefix)}
+	if leases.GetId() != 0 && r.mayRead(whole) != nil && r.MayUse(whole) {
+		leases = &kvpb.LeaseQuery{Id: leases.Id, Keys: true}
+	} else if leases != nil || len(spans) == 0 {
+		spans = append(spans, whole)
 	}
 	if err := r.mayRead(spans...); err != nil {
 		return nil, kv.Served{}, err
 	}
-	resp, served, err := r.g.readKeyspace(r.ctx, prefix, &kvpb.ReadRequest{Gets: req.Gets, Scan: req.Scan, Count: req.Count, Leases: req.Leases}, opts)
+	resp, served, err := r.g.readKeyspace(r.ctx, prefix, &kvpb.ReadRequest{Gets: req.Gets, Scan: req.Scan, Count: req.Count, Leases: leases}, opts)
 	if err != nil {
 		return nil, served, err
 	}
-	return resp, served, r.HoldRange(int64(proto.Size(resp)))
+	for _, l := range resp.Leases {
+		if slices.ContainsFunc(l.Keys, func(key []byte) bool { return r.may(access.Op{Act: access.Read, Key: key}) != nil }) {
+			return nil, served, forbidden("the role reader on all keys of the lease")
+		}
+		if !req.Leases.Keys {
+			l.Keys = nil
+		}
+	}
+	return resp, served, r.HoldRange(sizeOf(resp))
+}
+
+// itemBytes is about what a key takes in memory beside its bytes and those of its value.
+const itemBytes = 128
+
+func sizeOf(resp *kvpb.ReadResponse) int64 {
+	n := itemBytes * (len(resp.Items) + len(resp.Leases))
+	for _, item := range resp.Items {
+		n += len(item.Key) + len(item.Value)
+	}
+	for _, got := range resp.Gets {
+		n += len(got.Item.GetValue())
+	}
+	for _, l := range resp.Leases {
+		n += int(l.Bytes) * min(len(l.Keys), 1)
+	}
+	return int64(n)
 }
 
 func (g *Gateway) readKeyspace(ctx context.Context, prefix []byte, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error) {

@@ -108,6 +108,7 @@ func (r *Request) mayRun(txns ...*kvpb.Txn) error {
 	}
 	ops := r.ops[:0]
 	for _, txn := range txns {
+		r.limitLeases(txn)
 		ops = access.AppendTxn(ops, txn)
 	}
 	return r.mayAll(ops)

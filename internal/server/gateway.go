@@ -10,6 +10,7 @@ func (p *process) newGateway(tokens gateway.Access) *gateway.Gateway {
 	return gateway.New(gateway.Options{
 		Data:   p.node.Router(),
 		Access: tokens,
+		Level:  p.node.Level,
 		Limits: p.config.Clients.limits(),
 		Count:  func(o gateway.Operation) { p.meter.Operation(metrics.Operation(o)) },
 	})

@@ -149,7 +149,7 @@ func (n *Node) open(ctx context.Context) error {
 		return fmt.Errorf("peer port: %w", err)
 	}
 	n.startCare()
-	n.shards.StartSweeps(n.router, n.history)
+	n.shards.StartSweeps(n.router, n.history, n.Level)
 	n.started = true
 	return nil
 }

@@ -3,7 +3,6 @@ package shards
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -48,22 +47,44 @@ func proposeToKeyspace(ctx context.Context, r *raftnode.Replica, c *kvpb.Command
 	return result, proto.Unmarshal(answer, result)
 }
 
-// revokeLeases revokes some of the leases that are due, and reports whether it did.
-func (s *sweeper) revokeLeases(ctx context.Context, r *raftnode.Replica, m Machine, sparedSinceMs int64) bool {
-	if m.Descriptor().Keyspace == nil {
-		return false
+const (
+	// historyShare is the part of its quota that a keyspace may fill with revisions that are older than
+	// the history, and that no client has compacted.
+	historyShare = 4
+	// revisionBytes is about what a revision takes beside the keys and values that it has replaced.
+	revisionBytes = 128
+)
+
+// keptHistory returns how long a shard keeps its changes, given the least history; 0 = for ever. A keyspace
+// keeps revisions until a client compacts them or they outgrow their share, because etcd's clients resume
+// a quiet watch from its last event.
+func keptHistory(m Machine, nowMs int64, least time.Duration) time.Duration {
+	k, has := m.Keyspace()
+	if least == 0 || k.GetStage() != kvpb.KeyspaceStage_STAGE_OPEN {
+		return least
 	}
-	command, due := m.RevokeCommand(r.NowMs(), sparedSinceMs)
-	if !due {
-		return false
+	oldest := min(has.CompactedRevision+revisionsBeyondShare(k, has), has.Revision)
+	if oldest == 0 {
+		return 0
 	}
-	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
-	defer cancel()
-	result, err := proposeToKeyspace(ctx, r, command)
-	if err != nil {
-		s.log.Debug("leases were not revoked", "shard", m.Shard(), "err", err) // the next round tries again
+	made := kv.Version(m.Read(&kvpb.ReadRequest{AtRevision: oldest}).At)
+	if made == 0 {
+		return 0
 	}
-	return slices.ContainsFunc(result.GetTxns(), func(t *kvpb.TxnResult) bool { return len(t.Ops) > 0 && t.Ops[0].Found })
+	if oldest > has.CompactedRevision {
+		made += kv.VersionAt(1) // sweeps go by milliseconds, and must get past it
+	}
+	return max(least, time.Duration(nowMs-made.Millis())*time.Millisecond)
+}
+
+// revisionsBeyondShare returns about how many revisions a keyspace has to drop to be within its share.
+func revisionsBeyondShare(k *kvpb.Keyspace, has *kvpb.KeyspaceStatus) int64 {
+	revisions := has.Revision - has.CompactedRevision + 1
+	size := has.RetainedBytes - has.LiveBytes + revisions*revisionBytes
+	if excess := size - k.QuotaBytes/historyShare; excess > 0 {
+		return excess/max(size/revisions, 1) + 1
+	}
+	return 0
 }
 
 const (
@@ -107,7 +128,7 @@ func keyspaceProblem(id kv.ServerID, k *kvpb.Keyspace, has *kvpb.KeyspaceStatus)
 		p.Code, p.Help = "keyspace-near-quota", "delete keys, or raise its quota: at the quota, writes that add data are refused"
 		p.Summary = fmt.Sprintf("keyspace %s uses %d%% of its quota of %d bytes", k.Name, has.LiveBytes*100/k.QuotaBytes, k.QuotaBytes)
 	case history > k.QuotaBytes:
-		p.Code, p.Help = "keyspace-history-large", "shorten the history of the keyspace and of the cluster, or write less; compacting frees nothing"
+		p.Code, p.Help = "keyspace-history-large", "shorten the history of the keyspace and of the cluster, or write less"
 		p.Summary = fmt.Sprintf("keyspace %s keeps %d bytes of old values, which is more than its quota of %d bytes", k.Name, history, k.QuotaBytes)
 	default:
 		return nil

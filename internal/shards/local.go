@@ -11,9 +11,10 @@ import (
 
 // localShards is this node's replicas as the router uses them.
 type localShards struct {
-	host  *raftnode.Host
-	loads *loads
-	admit func(*raftnode.Replica, []byte) error
+	host        *raftnode.Host
+	loads       *loads
+	revocations *revocations
+	admit       func(*raftnode.Replica, []byte) error
 }
 
 func (l localShards) Propose(ctx context.Context, shard kv.ShardID, command []byte, versions uint32) ([]byte, error) {
@@ -42,7 +43,7 @@ func (l localShards) ProposeCommand(ctx context.Context, shard kv.ShardID, comma
 	if err != nil {
 		return nil, err
 	}
-	answer, err := r.ProposeCommand(ctx, command, after)
+	answer, err := l.revocations.propose(ctx, r, command, after)
 	if err == nil {
 		l.loads.of(shard).wrote(command.Data, command.Versions)
 	}
@@ -101,6 +102,9 @@ func (l localShards) Read(shard kv.ShardID, req *kvpb.ReadRequest) (*kvpb.ReadRe
 	}
 	l.loads.of(shard).read(req)
 	resp := m.Read(req)
+	if req.Leases != nil { // the applied time stands still while nothing is written
+		resp.NowMs = max(resp.NowMs, r.NowMs())
+	}
 	if resp.Status == kvpb.Status_STATUS_CORRUPT && r.Repair() { // the router tries again, soon at another replica
 		return nil, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone, "the replica of shard %s on node %s is damaged: %s", shard, r.ID().Node, resp.Detail)
 	}

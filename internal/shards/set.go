@@ -36,6 +36,7 @@ type Set struct {
 	host *raftnode.Host
 
 	loads        *loads
+	revocations  revocations
 	shapes       *shapes
 	sweeper      *sweeper
 	snapshotRate *rate.Limiter
@@ -69,8 +70,9 @@ func (s *Set) Start(host *raftnode.Host, state func() *meta.State) error {
 
 // StartSweeps begins to propose the commands that become due. history returns the cluster's setting
 // of that name, 0 while it is unknown.
-func (s *Set) StartSweeps(r *router.Router, history func() time.Duration) {
+func (s *Set) StartSweeps(r *router.Router, history func() time.Duration, level func() kv.Level) {
 	s.sweeper = newSweeper(s.host, r, history, s.log)
+	s.sweeper.level, s.sweeper.revocations = level, &s.revocations
 	s.sweeper.start()
 }
 
@@ -101,7 +103,7 @@ func (s *Set) Replica(shard kv.ShardID) (*raftnode.Replica, Machine, error) {
 // Local returns the replicas as the router sees them. admit refuses a new command that this node
 // would propose if the disks have no room for it.
 func (s *Set) Local(admit func(r *raftnode.Replica, command []byte) error) router.Local {
-	return localShards{s.host, s.loads, admit}
+	return localShards{s.host, s.loads, &s.revocations, admit}
 }
 
 // Replicas returns the replicas as the control plane sees them.

@@ -38,6 +38,10 @@ type sweeper struct {
 	past      map[kv.ServerID]*pastTimes // of this node's replicas; of run
 	tidier    *tidier
 
+	level       func() kv.Level
+	revocations *revocations
+	revoking    sync.Map // has the ids of the replicas whose leases are being revoked
+
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 }
@@ -85,14 +89,13 @@ func (s *sweeper) run(ctx context.Context) {
 			if !r.Status().LeaderReady {
 				continue
 			}
-			spared := times.grace.note(r.Status().Term, time.Now(), r.NowMs())
+			s.startRevoking(ctx, r, m, &times.grace)
 			if _, already := sweeping.LoadOrStore(r.ID(), true); !already {
 				s.wg.Go(func() {
 					defer sweeping.Delete(r.ID())
 					for more := true; more; <-slots {
 						slots <- struct{}{}
-						more = s.revokeLeases(ctx, r, m, spared)
-						more = s.sweep(ctx, r, m, since) || more
+						more = s.sweep(ctx, r, m, since)
 					}
 				})
 			}
@@ -109,7 +112,7 @@ func (s *sweeper) sweep(ctx context.Context, r *raftnode.Replica, m Machine, sin
 	now := r.NowMs()
 	command, due := m.SweepCommand(now, store.SweepPolicy{
 		RequestFloorMs: min(since, now-requestsKept.Milliseconds()),
-		History:        s.historyOf(r.Status(), m),
+		History:        keptHistory(m, now, s.historyOf(r.Status(), m)),
 	})
 	if !due {
 		return false

@@ -502,6 +502,7 @@ const (
 	Reason_REASON_QUOTA           Reason = 10 // the live keys and values would grow beyond the quota
 	Reason_REASON_TOO_LARGE       Reason = 11 // a revision, a lease or a compared range would exceed its limit
 	Reason_REASON_SEVERAL_SHARDS  Reason = 12 // LOCK, DECIDE: a transaction over several shards may write in the keyspace
+	Reason_REASON_LEASE_FORBIDDEN Reason = 13 // see Txn.writable
 )
 
 // Enum value maps for Reason.
@@ -520,6 +521,7 @@ var (
 		10: "REASON_QUOTA",
 		11: "REASON_TOO_LARGE",
 		12: "REASON_SEVERAL_SHARDS",
+		13: "REASON_LEASE_FORBIDDEN",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":     0,
@@ -535,6 +537,7 @@ var (
 		"REASON_QUOTA":           10,
 		"REASON_TOO_LARGE":       11,
 		"REASON_SEVERAL_SHARDS":  12,
+		"REASON_LEASE_FORBIDDEN": 13,
 	}
 )
 
@@ -1345,7 +1348,10 @@ type Txn struct {
 	Then      []*Op                  `protobuf:"bytes,2,rep,name=then,proto3" json:"then,omitempty"`           // all guards hold
 	Otherwise []*Op                  `protobuf:"bytes,3,rep,name=otherwise,proto3" json:"otherwise,omitempty"` // some guard does not; empty = condition failed, as for a fence
 	// Not empty: refuse with REASON_NO_KEYSPACE unless the shard is the keyspace of this name.
-	Keyspace      string `protobuf:"bytes,4,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace string `protobuf:"bytes,4,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	// Not empty: the keys that the caller may write, ascending. REASON_LEASE_FORBIDDEN if it renews or
+	// revokes a lease with another key, or attaches a key to such a lease that is limited. Entry format 4.
+	Writable      []*KeyRange `protobuf:"bytes,5,rep,name=writable,proto3" json:"writable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1408,6 +1414,66 @@ func (x *Txn) GetKeyspace() string {
 	return ""
 }
 
+func (x *Txn) GetWritable() []*KeyRange {
+	if x != nil {
+		return x.Writable
+	}
+	return nil
+}
+
+// KeyRange is the keys in [start, end).
+type KeyRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"` // empty = no end
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyRange) Reset() {
+	*x = KeyRange{}
+	mi := &file_kv_kvpb_kv_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyRange) ProtoMessage() {}
+
+func (x *KeyRange) ProtoReflect() protoreflect.Message {
+	mi := &file_kv_kvpb_kv_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyRange.ProtoReflect.Descriptor instead.
+func (*KeyRange) Descriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *KeyRange) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *KeyRange) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 type Guard struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -1425,7 +1491,7 @@ type Guard struct {
 
 func (x *Guard) Reset() {
 	*x = Guard{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[8]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +1503,7 @@ func (x *Guard) String() string {
 func (*Guard) ProtoMessage() {}
 
 func (x *Guard) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[8]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +1516,7 @@ func (x *Guard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guard.ProtoReflect.Descriptor instead.
 func (*Guard) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{8}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Guard) GetKey() []byte {
@@ -1538,15 +1604,18 @@ type Op struct {
 	// OP_COMPACT, OP_READABLE. OP_LOAD: the source's revision, if known; opening lifts above it.
 	Revision int64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
 	// OP_REVOKE, if not 0: do nothing unless the lease exists and its deadline is at or below this time.
-	DueMs         int64   `protobuf:"varint,15,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
-	Loaded        *Loaded `protobuf:"bytes,16,opt,name=loaded,proto3" json:"loaded,omitempty"` // OP_LOAD
+	DueMs  int64   `protobuf:"varint,15,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	Loaded *Loaded `protobuf:"bytes,16,opt,name=loaded,proto3" json:"loaded,omitempty"` // OP_LOAD
+	// First read the key, or [key, end_key) if that has an end: see OpResult.read. An OP_READABLE then
+	// has the key to read instead of the prefix. Entry format 4.
+	Read          bool `protobuf:"varint,17,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[9]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1627,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[9]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1640,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{9}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Op) GetKind() OpKind {
@@ -1686,6 +1755,13 @@ func (x *Op) GetLoaded() *Loaded {
 	return nil
 }
 
+func (x *Op) GetRead() bool {
+	if x != nil {
+		return x.Read
+	}
+	return false
+}
+
 // Loaded is what a key had in the keyspace that it is loaded from.
 type Loaded struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1700,7 +1776,7 @@ type Loaded struct {
 
 func (x *Loaded) Reset() {
 	*x = Loaded{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[10]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +1788,7 @@ func (x *Loaded) String() string {
 func (*Loaded) ProtoMessage() {}
 
 func (x *Loaded) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[10]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1725,7 +1801,7 @@ func (x *Loaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loaded.ProtoReflect.Descriptor instead.
 func (*Loaded) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{10}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Loaded) GetRevision() int64 {
@@ -1786,7 +1862,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[11]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1874,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[11]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1887,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{11}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Result) GetStatus() Status {
@@ -1920,7 +1996,7 @@ type TxnResult struct {
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[12]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2008,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[12]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2021,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{12}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TxnResult) GetStatus() Status {
@@ -2046,13 +2122,14 @@ type OpResult struct {
 	Ops             []*OpResult            `protobuf:"bytes,10,rep,name=ops,proto3" json:"ops,omitempty"`                              // OP_TXN: of the branch that ran
 	// OP_GRANT, OP_RENEW: as it is now. OP_REVOKE has found and deleted instead.
 	Lease         *Lease `protobuf:"bytes,11,opt,name=lease,proto3" json:"lease,omitempty"`
+	Read          *Items `protobuf:"bytes,12,opt,name=read,proto3" json:"read,omitempty"` // with Op.read; absent if it is too much, and must be read at a version
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OpResult) Reset() {
 	*x = OpResult{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[13]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2064,7 +2141,7 @@ func (x *OpResult) String() string {
 func (*OpResult) ProtoMessage() {}
 
 func (x *OpResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[13]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2077,7 +2154,7 @@ func (x *OpResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpResult.ProtoReflect.Descriptor instead.
 func (*OpResult) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{13}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OpResult) GetFound() bool {
@@ -2157,6 +2234,58 @@ func (x *OpResult) GetLease() *Lease {
 	return nil
 }
 
+func (x *OpResult) GetRead() *Items {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
+// Items are keys in ascending order.
+type Items struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*Item                `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Items) Reset() {
+	*x = Items{}
+	mi := &file_kv_kvpb_kv_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Items) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Items) ProtoMessage() {}
+
+func (x *Items) ProtoReflect() protoreflect.Message {
+	mi := &file_kv_kvpb_kv_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Items.ProtoReflect.Descriptor instead.
+func (*Items) Descriptor() ([]byte, []int) {
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Items) GetItems() []*Item {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
 // Item is one key at one version.
 type Item struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -2177,7 +2306,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[14]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2189,7 +2318,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[14]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2202,7 +2331,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{14}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Item) GetKey() []byte {
@@ -2282,15 +2411,16 @@ type Lease struct {
 	TtlMs         int64                  `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	DeadlineMs    int64                  `protobuf:"varint,3,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // by the shard's time. The lease lasts until it is revoked
 	KeyCount      int64                  `protobuf:"varint,4,opt,name=key_count,json=keyCount,proto3" json:"key_count,omitempty"`
-	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"` // of its keys, without their values
-	Keys          [][]byte               `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`    // with LeaseQuery.keys, ascending
+	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`     // of its keys, without their values
+	Keys          [][]byte               `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`        // with LeaseQuery.keys, ascending
+	Limited       bool                   `protobuf:"varint,7,opt,name=limited,proto3" json:"limited,omitempty"` // granted by a caller that may not write the whole keyspace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[15]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2302,7 +2432,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[15]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2315,7 +2445,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{15}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Lease) GetId() int64 {
@@ -2360,6 +2490,13 @@ func (x *Lease) GetKeys() [][]byte {
 	return nil
 }
 
+func (x *Lease) GetLimited() bool {
+	if x != nil {
+		return x.Limited
+	}
+	return false
+}
+
 // ReadRequest is answered from one consistent view of one replica.
 type ReadRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -2388,7 +2525,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[16]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2400,7 +2537,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[16]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2413,7 +2550,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{16}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadRequest) GetGets() [][]byte {
@@ -2511,7 +2648,7 @@ type Count struct {
 
 func (x *Count) Reset() {
 	*x = Count{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[17]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2660,7 @@ func (x *Count) String() string {
 func (*Count) ProtoMessage() {}
 
 func (x *Count) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[17]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2673,7 @@ func (x *Count) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Count.ProtoReflect.Descriptor instead.
 func (*Count) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{17}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Count) GetStart() []byte {
@@ -2567,7 +2704,7 @@ type LeaseQuery struct {
 
 func (x *LeaseQuery) Reset() {
 	*x = LeaseQuery{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[18]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2579,7 +2716,7 @@ func (x *LeaseQuery) String() string {
 func (*LeaseQuery) ProtoMessage() {}
 
 func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[18]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2592,7 +2729,7 @@ func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseQuery.ProtoReflect.Descriptor instead.
 func (*LeaseQuery) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{18}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LeaseQuery) GetId() int64 {
@@ -2639,7 +2776,7 @@ type Tail struct {
 
 func (x *Tail) Reset() {
 	*x = Tail{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[19]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2788,7 @@ func (x *Tail) String() string {
 func (*Tail) ProtoMessage() {}
 
 func (x *Tail) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[19]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2801,7 @@ func (x *Tail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tail.ProtoReflect.Descriptor instead.
 func (*Tail) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{19}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Tail) GetStart() []byte {
@@ -2733,7 +2870,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[20]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2882,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[20]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2895,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{20}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Change) GetItem() *Item {
@@ -2812,7 +2949,7 @@ type Scan struct {
 
 func (x *Scan) Reset() {
 	*x = Scan{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[21]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2824,7 +2961,7 @@ func (x *Scan) String() string {
 func (*Scan) ProtoMessage() {}
 
 func (x *Scan) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[21]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2837,7 +2974,7 @@ func (x *Scan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scan.ProtoReflect.Descriptor instead.
 func (*Scan) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{21}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Scan) GetStart() []byte {
@@ -2932,7 +3069,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[22]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2944,7 +3081,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[22]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2957,7 +3094,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{22}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReadResponse) GetStatus() Status {
@@ -3138,7 +3275,7 @@ type GetResult struct {
 
 func (x *GetResult) Reset() {
 	*x = GetResult{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[23]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3150,7 +3287,7 @@ func (x *GetResult) String() string {
 func (*GetResult) ProtoMessage() {}
 
 func (x *GetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[23]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3163,7 +3300,7 @@ func (x *GetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResult.ProtoReflect.Descriptor instead.
 func (*GetResult) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{23}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetResult) GetFound() bool {
@@ -3191,7 +3328,7 @@ type ReplicaDescriptor struct {
 
 func (x *ReplicaDescriptor) Reset() {
 	*x = ReplicaDescriptor{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[24]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3203,7 +3340,7 @@ func (x *ReplicaDescriptor) String() string {
 func (*ReplicaDescriptor) ProtoMessage() {}
 
 func (x *ReplicaDescriptor) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[24]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3216,7 +3353,7 @@ func (x *ReplicaDescriptor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDescriptor.ProtoReflect.Descriptor instead.
 func (*ReplicaDescriptor) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{24}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReplicaDescriptor) GetNode() uint64 {
@@ -3256,7 +3393,7 @@ type ShardDescriptor struct {
 
 func (x *ShardDescriptor) Reset() {
 	*x = ShardDescriptor{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[25]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3268,7 +3405,7 @@ func (x *ShardDescriptor) String() string {
 func (*ShardDescriptor) ProtoMessage() {}
 
 func (x *ShardDescriptor) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[25]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3281,7 +3418,7 @@ func (x *ShardDescriptor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardDescriptor.ProtoReflect.Descriptor instead.
 func (*ShardDescriptor) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{25}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ShardDescriptor) GetShard() uint64 {
@@ -3343,7 +3480,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[26]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3355,7 +3492,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[26]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3368,7 +3505,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{26}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Keyspace) GetName() string {
@@ -3429,7 +3566,7 @@ type KeyspaceStatus struct {
 
 func (x *KeyspaceStatus) Reset() {
 	*x = KeyspaceStatus{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[27]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3441,7 +3578,7 @@ func (x *KeyspaceStatus) String() string {
 func (*KeyspaceStatus) ProtoMessage() {}
 
 func (x *KeyspaceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[27]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3454,7 +3591,7 @@ func (x *KeyspaceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyspaceStatus.ProtoReflect.Descriptor instead.
 func (*KeyspaceStatus) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{27}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *KeyspaceStatus) GetStage() KeyspaceStage {
@@ -3522,7 +3659,7 @@ type LogEntry struct {
 
 func (x *LogEntry) Reset() {
 	*x = LogEntry{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[28]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3534,7 +3671,7 @@ func (x *LogEntry) String() string {
 func (*LogEntry) ProtoMessage() {}
 
 func (x *LogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[28]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3547,7 +3684,7 @@ func (x *LogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
 func (*LogEntry) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{28}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LogEntry) GetFormat() uint32 {
@@ -3602,7 +3739,7 @@ type LogCommand struct {
 
 func (x *LogCommand) Reset() {
 	*x = LogCommand{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[29]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3614,7 +3751,7 @@ func (x *LogCommand) String() string {
 func (*LogCommand) ProtoMessage() {}
 
 func (x *LogCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[29]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3627,7 +3764,7 @@ func (x *LogCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogCommand.ProtoReflect.Descriptor instead.
 func (*LogCommand) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{29}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LogCommand) GetData() []byte {
@@ -3660,7 +3797,7 @@ type WireError struct {
 
 func (x *WireError) Reset() {
 	*x = WireError{}
-	mi := &file_kv_kvpb_kv_proto_msgTypes[30]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3672,7 +3809,7 @@ func (x *WireError) String() string {
 func (*WireError) ProtoMessage() {}
 
 func (x *WireError) ProtoReflect() protoreflect.Message {
-	mi := &file_kv_kvpb_kv_proto_msgTypes[30]
+	mi := &file_kv_kvpb_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3685,7 +3822,7 @@ func (x *WireError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WireError.ProtoReflect.Descriptor instead.
 func (*WireError) Descriptor() ([]byte, []int) {
-	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{30}
+	return file_kv_kvpb_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WireError) GetCode() string {
@@ -3803,12 +3940,16 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\tmax_items\x18\x04 \x01(\rR\bmaxItems\x12+\n" +
 	"\x06forget\x18\x05 \x03(\v2\x13.quorate.kv.AttemptR\x06forget\x12\x1f\n" +
 	"\vexpire_keys\x18\x06 \x03(\fR\n" +
-	"expireKeys\"\x9e\x01\n" +
+	"expireKeys\"\xd0\x01\n" +
 	"\x03Txn\x12)\n" +
 	"\x06guards\x18\x01 \x03(\v2\x11.quorate.kv.GuardR\x06guards\x12\"\n" +
 	"\x04then\x18\x02 \x03(\v2\x0e.quorate.kv.OpR\x04then\x12,\n" +
 	"\totherwise\x18\x03 \x03(\v2\x0e.quorate.kv.OpR\totherwise\x12\x1a\n" +
-	"\bkeyspace\x18\x04 \x01(\tR\bkeyspace\"\xa7\x02\n" +
+	"\bkeyspace\x18\x04 \x01(\tR\bkeyspace\x120\n" +
+	"\bwritable\x18\x05 \x03(\v2\x14.quorate.kv.KeyRangeR\bwritable\"2\n" +
+	"\bKeyRange\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\xa7\x02\n" +
 	"\x05Guard\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.quorate.kv.GuardKindR\x04kind\x12\x1a\n" +
@@ -3818,7 +3959,7 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\aend_key\x18\x06 \x01(\fR\x06endKey\x12\x14\n" +
 	"\x05fence\x18\a \x01(\bR\x05fence\x121\n" +
 	"\x06target\x18\b \x01(\x0e2\x19.quorate.kv.CompareTargetR\x06target\x127\n" +
-	"\brelation\x18\t \x01(\x0e2\x1b.quorate.kv.CompareRelationR\brelation\"\xca\x03\n" +
+	"\brelation\x18\t \x01(\x0e2\x1b.quorate.kv.CompareRelationR\brelation\"\xde\x03\n" +
 	"\x02Op\x12&\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x12.quorate.kv.OpKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -3839,7 +3980,8 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x03txn\x18\r \x01(\v2\x0f.quorate.kv.TxnR\x03txn\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x03R\brevision\x12\x15\n" +
 	"\x06due_ms\x18\x0f \x01(\x03R\x05dueMs\x12*\n" +
-	"\x06loaded\x18\x10 \x01(\v2\x12.quorate.kv.LoadedR\x06loaded\"\xa1\x01\n" +
+	"\x06loaded\x18\x10 \x01(\v2\x12.quorate.kv.LoadedR\x06loaded\x12\x12\n" +
+	"\x04read\x18\x11 \x01(\bR\x04read\"\xa1\x01\n" +
 	"\x06Loaded\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12'\n" +
 	"\x0fcreate_revision\x18\x02 \x01(\x03R\x0ecreateRevision\x12\x16\n" +
@@ -3876,7 +4018,7 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x06reason\x18\n" +
 	" \x01(\x0e2\x12.quorate.kv.ReasonR\x06reason\x12\x1a\n" +
 	"\brevision\x18\v \x01(\x03R\brevision\x12\x18\n" +
-	"\arevised\x18\f \x01(\bR\arevised\"\xdd\x02\n" +
+	"\arevised\x18\f \x01(\bR\arevised\"\x84\x03\n" +
 	"\bOpResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12)\n" +
 	"\x10previous_version\x18\x02 \x01(\x06R\x0fpreviousVersion\x12\x18\n" +
@@ -3890,7 +4032,10 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\tsucceeded\x18\t \x01(\bR\tsucceeded\x12&\n" +
 	"\x03ops\x18\n" +
 	" \x03(\v2\x14.quorate.kv.OpResultR\x03ops\x12'\n" +
-	"\x05lease\x18\v \x01(\v2\x11.quorate.kv.LeaseR\x05lease\"\x9f\x02\n" +
+	"\x05lease\x18\v \x01(\v2\x11.quorate.kv.LeaseR\x05lease\x12%\n" +
+	"\x04read\x18\f \x01(\v2\x11.quorate.kv.ItemsR\x04read\"/\n" +
+	"\x05Items\x12&\n" +
+	"\x05items\x18\x01 \x03(\v2\x10.quorate.kv.ItemR\x05items\"\x9f\x02\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
@@ -3904,7 +4049,7 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x05lease\x18\t \x01(\x03R\x05lease\x12 \n" +
 	"\flease_ttl_ms\x18\n" +
 	" \x01(\x03R\n" +
-	"leaseTtlMs\"\x96\x01\n" +
+	"leaseTtlMs\"\xb0\x01\n" +
 	"\x05Lease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x03R\x05ttlMs\x12\x1f\n" +
@@ -3912,7 +4057,8 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"deadlineMs\x12\x1b\n" +
 	"\tkey_count\x18\x04 \x01(\x03R\bkeyCount\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04keys\x18\x06 \x03(\fR\x04keys\"\x96\x03\n" +
+	"\x04keys\x18\x06 \x03(\fR\x04keys\x12\x18\n" +
+	"\alimited\x18\a \x01(\bR\alimited\"\x96\x03\n" +
 	"\vReadRequest\x12\x12\n" +
 	"\x04gets\x18\x01 \x03(\fR\x04gets\x12$\n" +
 	"\x04scan\x18\x02 \x01(\v2\x10.quorate.kv.ScanR\x04scan\x12\x0e\n" +
@@ -4121,7 +4267,7 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\rSTATUS_FROZEN\x10\f\x12\x1b\n" +
 	"\x17STATUS_REQUEST_MISDATED\x10\r\x12\x11\n" +
 	"\rSTATUS_LOCKED\x10\x0e\x12\x18\n" +
-	"\x14STATUS_ATTEMPT_ENDED\x10\x0f*\xc4\x02\n" +
+	"\x14STATUS_ATTEMPT_ENDED\x10\x0f*\xe0\x02\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12REASON_NO_KEYSPACE\x10\x01\x12\x13\n" +
@@ -4136,7 +4282,8 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_QUOTA\x10\n" +
 	"\x12\x14\n" +
 	"\x10REASON_TOO_LARGE\x10\v\x12\x19\n" +
-	"\x15REASON_SEVERAL_SHARDS\x10\f*F\n" +
+	"\x15REASON_SEVERAL_SHARDS\x10\f\x12\x1a\n" +
+	"\x16REASON_LEASE_FORBIDDEN\x10\r*F\n" +
 	"\vReplicaRole\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -4162,7 +4309,7 @@ func file_kv_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kv_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_kv_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_kv_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_kv_kvpb_kv_proto_goTypes = []any{
 	(CommandKind)(0),          // 0: quorate.kv.CommandKind
 	(GuardKind)(0),            // 1: quorate.kv.GuardKind
@@ -4181,29 +4328,31 @@ var file_kv_kvpb_kv_proto_goTypes = []any{
 	(*Figures)(nil),           // 14: quorate.kv.Figures
 	(*SweepArgs)(nil),         // 15: quorate.kv.SweepArgs
 	(*Txn)(nil),               // 16: quorate.kv.Txn
-	(*Guard)(nil),             // 17: quorate.kv.Guard
-	(*Op)(nil),                // 18: quorate.kv.Op
-	(*Loaded)(nil),            // 19: quorate.kv.Loaded
-	(*Result)(nil),            // 20: quorate.kv.Result
-	(*TxnResult)(nil),         // 21: quorate.kv.TxnResult
-	(*OpResult)(nil),          // 22: quorate.kv.OpResult
-	(*Item)(nil),              // 23: quorate.kv.Item
-	(*Lease)(nil),             // 24: quorate.kv.Lease
-	(*ReadRequest)(nil),       // 25: quorate.kv.ReadRequest
-	(*Count)(nil),             // 26: quorate.kv.Count
-	(*LeaseQuery)(nil),        // 27: quorate.kv.LeaseQuery
-	(*Tail)(nil),              // 28: quorate.kv.Tail
-	(*Change)(nil),            // 29: quorate.kv.Change
-	(*Scan)(nil),              // 30: quorate.kv.Scan
-	(*ReadResponse)(nil),      // 31: quorate.kv.ReadResponse
-	(*GetResult)(nil),         // 32: quorate.kv.GetResult
-	(*ReplicaDescriptor)(nil), // 33: quorate.kv.ReplicaDescriptor
-	(*ShardDescriptor)(nil),   // 34: quorate.kv.ShardDescriptor
-	(*Keyspace)(nil),          // 35: quorate.kv.Keyspace
-	(*KeyspaceStatus)(nil),    // 36: quorate.kv.KeyspaceStatus
-	(*LogEntry)(nil),          // 37: quorate.kv.LogEntry
-	(*LogCommand)(nil),        // 38: quorate.kv.LogCommand
-	(*WireError)(nil),         // 39: quorate.kv.WireError
+	(*KeyRange)(nil),          // 17: quorate.kv.KeyRange
+	(*Guard)(nil),             // 18: quorate.kv.Guard
+	(*Op)(nil),                // 19: quorate.kv.Op
+	(*Loaded)(nil),            // 20: quorate.kv.Loaded
+	(*Result)(nil),            // 21: quorate.kv.Result
+	(*TxnResult)(nil),         // 22: quorate.kv.TxnResult
+	(*OpResult)(nil),          // 23: quorate.kv.OpResult
+	(*Items)(nil),             // 24: quorate.kv.Items
+	(*Item)(nil),              // 25: quorate.kv.Item
+	(*Lease)(nil),             // 26: quorate.kv.Lease
+	(*ReadRequest)(nil),       // 27: quorate.kv.ReadRequest
+	(*Count)(nil),             // 28: quorate.kv.Count
+	(*LeaseQuery)(nil),        // 29: quorate.kv.LeaseQuery
+	(*Tail)(nil),              // 30: quorate.kv.Tail
+	(*Change)(nil),            // 31: quorate.kv.Change
+	(*Scan)(nil),              // 32: quorate.kv.Scan
+	(*ReadResponse)(nil),      // 33: quorate.kv.ReadResponse
+	(*GetResult)(nil),         // 34: quorate.kv.GetResult
+	(*ReplicaDescriptor)(nil), // 35: quorate.kv.ReplicaDescriptor
+	(*ShardDescriptor)(nil),   // 36: quorate.kv.ShardDescriptor
+	(*Keyspace)(nil),          // 37: quorate.kv.Keyspace
+	(*KeyspaceStatus)(nil),    // 38: quorate.kv.KeyspaceStatus
+	(*LogEntry)(nil),          // 39: quorate.kv.LogEntry
+	(*LogCommand)(nil),        // 40: quorate.kv.LogCommand
+	(*WireError)(nil),         // 41: quorate.kv.WireError
 }
 var file_kv_kvpb_kv_proto_depIdxs = []int32{
 	0,  // 0: quorate.kv.Command.kind:type_name -> quorate.kv.CommandKind
@@ -4214,62 +4363,65 @@ var file_kv_kvpb_kv_proto_depIdxs = []int32{
 	11, // 5: quorate.kv.Command.attempt:type_name -> quorate.kv.Attempt
 	9,  // 6: quorate.kv.Attempt.id:type_name -> quorate.kv.RequestID
 	12, // 7: quorate.kv.Attempt.keys:type_name -> quorate.kv.LockedKey
-	23, // 8: quorate.kv.LockedKey.item:type_name -> quorate.kv.Item
-	34, // 9: quorate.kv.ShapeChange.child:type_name -> quorate.kv.ShardDescriptor
+	25, // 8: quorate.kv.LockedKey.item:type_name -> quorate.kv.Item
+	36, // 9: quorate.kv.ShapeChange.child:type_name -> quorate.kv.ShardDescriptor
 	14, // 10: quorate.kv.ShapeChange.right:type_name -> quorate.kv.Figures
-	34, // 11: quorate.kv.ShapeChange.other:type_name -> quorate.kv.ShardDescriptor
-	35, // 12: quorate.kv.ShapeChange.keyspace:type_name -> quorate.kv.Keyspace
+	36, // 11: quorate.kv.ShapeChange.other:type_name -> quorate.kv.ShardDescriptor
+	37, // 12: quorate.kv.ShapeChange.keyspace:type_name -> quorate.kv.Keyspace
 	11, // 13: quorate.kv.SweepArgs.forget:type_name -> quorate.kv.Attempt
-	17, // 14: quorate.kv.Txn.guards:type_name -> quorate.kv.Guard
-	18, // 15: quorate.kv.Txn.then:type_name -> quorate.kv.Op
-	18, // 16: quorate.kv.Txn.otherwise:type_name -> quorate.kv.Op
-	1,  // 17: quorate.kv.Guard.kind:type_name -> quorate.kv.GuardKind
-	2,  // 18: quorate.kv.Guard.target:type_name -> quorate.kv.CompareTarget
-	3,  // 19: quorate.kv.Guard.relation:type_name -> quorate.kv.CompareRelation
-	4,  // 20: quorate.kv.Op.kind:type_name -> quorate.kv.OpKind
-	16, // 21: quorate.kv.Op.txn:type_name -> quorate.kv.Txn
-	19, // 22: quorate.kv.Op.loaded:type_name -> quorate.kv.Loaded
-	5,  // 23: quorate.kv.Result.status:type_name -> quorate.kv.Status
-	21, // 24: quorate.kv.Result.txns:type_name -> quorate.kv.TxnResult
-	34, // 25: quorate.kv.Result.descriptor:type_name -> quorate.kv.ShardDescriptor
-	34, // 26: quorate.kv.Result.sibling:type_name -> quorate.kv.ShardDescriptor
-	11, // 27: quorate.kv.Result.attempt:type_name -> quorate.kv.Attempt
-	6,  // 28: quorate.kv.Result.reason:type_name -> quorate.kv.Reason
-	5,  // 29: quorate.kv.TxnResult.status:type_name -> quorate.kv.Status
-	22, // 30: quorate.kv.TxnResult.ops:type_name -> quorate.kv.OpResult
-	6,  // 31: quorate.kv.TxnResult.reason:type_name -> quorate.kv.Reason
-	23, // 32: quorate.kv.OpResult.item:type_name -> quorate.kv.Item
-	22, // 33: quorate.kv.OpResult.ops:type_name -> quorate.kv.OpResult
-	24, // 34: quorate.kv.OpResult.lease:type_name -> quorate.kv.Lease
-	30, // 35: quorate.kv.ReadRequest.scan:type_name -> quorate.kv.Scan
-	28, // 36: quorate.kv.ReadRequest.tail:type_name -> quorate.kv.Tail
-	26, // 37: quorate.kv.ReadRequest.count:type_name -> quorate.kv.Count
-	27, // 38: quorate.kv.ReadRequest.leases:type_name -> quorate.kv.LeaseQuery
-	23, // 39: quorate.kv.Change.item:type_name -> quorate.kv.Item
-	23, // 40: quorate.kv.Change.previous_item:type_name -> quorate.kv.Item
-	5,  // 41: quorate.kv.ReadResponse.status:type_name -> quorate.kv.Status
-	32, // 42: quorate.kv.ReadResponse.gets:type_name -> quorate.kv.GetResult
-	23, // 43: quorate.kv.ReadResponse.items:type_name -> quorate.kv.Item
-	34, // 44: quorate.kv.ReadResponse.descriptor:type_name -> quorate.kv.ShardDescriptor
-	34, // 45: quorate.kv.ReadResponse.sibling:type_name -> quorate.kv.ShardDescriptor
-	11, // 46: quorate.kv.ReadResponse.lock:type_name -> quorate.kv.Attempt
-	29, // 47: quorate.kv.ReadResponse.changes:type_name -> quorate.kv.Change
-	6,  // 48: quorate.kv.ReadResponse.reason:type_name -> quorate.kv.Reason
-	36, // 49: quorate.kv.ReadResponse.keyspace:type_name -> quorate.kv.KeyspaceStatus
-	24, // 50: quorate.kv.ReadResponse.leases:type_name -> quorate.kv.Lease
-	23, // 51: quorate.kv.GetResult.item:type_name -> quorate.kv.Item
-	7,  // 52: quorate.kv.ReplicaDescriptor.role:type_name -> quorate.kv.ReplicaRole
-	33, // 53: quorate.kv.ShardDescriptor.replicas:type_name -> quorate.kv.ReplicaDescriptor
-	35, // 54: quorate.kv.ShardDescriptor.keyspace:type_name -> quorate.kv.Keyspace
-	8,  // 55: quorate.kv.Keyspace.stage:type_name -> quorate.kv.KeyspaceStage
-	8,  // 56: quorate.kv.KeyspaceStatus.stage:type_name -> quorate.kv.KeyspaceStage
-	38, // 57: quorate.kv.LogEntry.commands:type_name -> quorate.kv.LogCommand
-	6,  // 58: quorate.kv.WireError.reason:type_name -> quorate.kv.Reason
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	18, // 14: quorate.kv.Txn.guards:type_name -> quorate.kv.Guard
+	19, // 15: quorate.kv.Txn.then:type_name -> quorate.kv.Op
+	19, // 16: quorate.kv.Txn.otherwise:type_name -> quorate.kv.Op
+	17, // 17: quorate.kv.Txn.writable:type_name -> quorate.kv.KeyRange
+	1,  // 18: quorate.kv.Guard.kind:type_name -> quorate.kv.GuardKind
+	2,  // 19: quorate.kv.Guard.target:type_name -> quorate.kv.CompareTarget
+	3,  // 20: quorate.kv.Guard.relation:type_name -> quorate.kv.CompareRelation
+	4,  // 21: quorate.kv.Op.kind:type_name -> quorate.kv.OpKind
+	16, // 22: quorate.kv.Op.txn:type_name -> quorate.kv.Txn
+	20, // 23: quorate.kv.Op.loaded:type_name -> quorate.kv.Loaded
+	5,  // 24: quorate.kv.Result.status:type_name -> quorate.kv.Status
+	22, // 25: quorate.kv.Result.txns:type_name -> quorate.kv.TxnResult
+	36, // 26: quorate.kv.Result.descriptor:type_name -> quorate.kv.ShardDescriptor
+	36, // 27: quorate.kv.Result.sibling:type_name -> quorate.kv.ShardDescriptor
+	11, // 28: quorate.kv.Result.attempt:type_name -> quorate.kv.Attempt
+	6,  // 29: quorate.kv.Result.reason:type_name -> quorate.kv.Reason
+	5,  // 30: quorate.kv.TxnResult.status:type_name -> quorate.kv.Status
+	23, // 31: quorate.kv.TxnResult.ops:type_name -> quorate.kv.OpResult
+	6,  // 32: quorate.kv.TxnResult.reason:type_name -> quorate.kv.Reason
+	25, // 33: quorate.kv.OpResult.item:type_name -> quorate.kv.Item
+	23, // 34: quorate.kv.OpResult.ops:type_name -> quorate.kv.OpResult
+	26, // 35: quorate.kv.OpResult.lease:type_name -> quorate.kv.Lease
+	24, // 36: quorate.kv.OpResult.read:type_name -> quorate.kv.Items
+	25, // 37: quorate.kv.Items.items:type_name -> quorate.kv.Item
+	32, // 38: quorate.kv.ReadRequest.scan:type_name -> quorate.kv.Scan
+	30, // 39: quorate.kv.ReadRequest.tail:type_name -> quorate.kv.Tail
+	28, // 40: quorate.kv.ReadRequest.count:type_name -> quorate.kv.Count
+	29, // 41: quorate.kv.ReadRequest.leases:type_name -> quorate.kv.LeaseQuery
+	25, // 42: quorate.kv.Change.item:type_name -> quorate.kv.Item
+	25, // 43: quorate.kv.Change.previous_item:type_name -> quorate.kv.Item
+	5,  // 44: quorate.kv.ReadResponse.status:type_name -> quorate.kv.Status
+	34, // 45: quorate.kv.ReadResponse.gets:type_name -> quorate.kv.GetResult
+	25, // 46: quorate.kv.ReadResponse.items:type_name -> quorate.kv.Item
+	36, // 47: quorate.kv.ReadResponse.descriptor:type_name -> quorate.kv.ShardDescriptor
+	36, // 48: quorate.kv.ReadResponse.sibling:type_name -> quorate.kv.ShardDescriptor
+	11, // 49: quorate.kv.ReadResponse.lock:type_name -> quorate.kv.Attempt
+	31, // 50: quorate.kv.ReadResponse.changes:type_name -> quorate.kv.Change
+	6,  // 51: quorate.kv.ReadResponse.reason:type_name -> quorate.kv.Reason
+	38, // 52: quorate.kv.ReadResponse.keyspace:type_name -> quorate.kv.KeyspaceStatus
+	26, // 53: quorate.kv.ReadResponse.leases:type_name -> quorate.kv.Lease
+	25, // 54: quorate.kv.GetResult.item:type_name -> quorate.kv.Item
+	7,  // 55: quorate.kv.ReplicaDescriptor.role:type_name -> quorate.kv.ReplicaRole
+	35, // 56: quorate.kv.ShardDescriptor.replicas:type_name -> quorate.kv.ReplicaDescriptor
+	37, // 57: quorate.kv.ShardDescriptor.keyspace:type_name -> quorate.kv.Keyspace
+	8,  // 58: quorate.kv.Keyspace.stage:type_name -> quorate.kv.KeyspaceStage
+	8,  // 59: quorate.kv.KeyspaceStatus.stage:type_name -> quorate.kv.KeyspaceStage
+	40, // 60: quorate.kv.LogEntry.commands:type_name -> quorate.kv.LogCommand
+	6,  // 61: quorate.kv.WireError.reason:type_name -> quorate.kv.Reason
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_kv_kvpb_kv_proto_init() }
@@ -4283,7 +4435,7 @@ func file_kv_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kv_kvpb_kv_proto_rawDesc), len(file_kv_kvpb_kv_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

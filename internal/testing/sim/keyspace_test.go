@@ -18,7 +18,10 @@ import (
 
 // This file has clients of a keyspace, and checks K1 to K5 against a record of all its changes.
 
-const spaceName = "space"
+const (
+	spaceName  = "space"
+	spaceQuota = 32 << 10 // so small that sweeps drop old revisions
+)
 
 var spacePrefix = []byte("t/")
 
@@ -46,7 +49,7 @@ type spaceAnswer struct {
 }
 
 func (s *stage) createKeyspace() {
-	wanted := &kvpb.Keyspace{Name: spaceName, Stage: kvpb.KeyspaceStage_STAGE_OPEN, QuotaBytes: kv.QuotaBytesDefault}
+	wanted := &kvpb.Keyspace{Name: spaceName, Stage: kvpb.KeyspaceStage_STAGE_OPEN, QuotaBytes: spaceQuota}
 	s.expect(eventually(func(ctx context.Context) error {
 		return s.nodes[0].server().Control().SetKeyspace(ctx, spacePrefix, wanted)
 	}))

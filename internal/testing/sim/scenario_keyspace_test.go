@@ -2,6 +2,8 @@ package sim
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/testing/simnet"
@@ -16,6 +18,8 @@ func init() {
 			Seed: 1, Nodes: 4, Shards: 2, Groups: 1, Clients: 4, Ops: 700, FaultEvery: 2 * time.Second, ChangeEvery: time.Hour, Sick: true,
 		}, keyspaceUnderFaults},
 		scenario{"lease-over-an-election-and-an-outage", small, leaseSurvives},
+		scenario{"leases-end-under-fences", small, leasesEndUnderFences},
+		scenario{"keyspace-keeps-revisions", small, keyspaceKeepsRevisions},
 		scenario{"keyspace-recovered-from-a-minority", Config{Nodes: 5, Shards: 1, Groups: 1, ChangeEvery: time.Second}, keyspaceRecovered})
 }
 
@@ -67,6 +71,78 @@ func leaseSurvives(s *stage) {
 		}
 		return ""
 	}))
+}
+
+// leasesEndUnderFences: clients write to another shard all the time, fenced by keys of the keyspace. Leases
+// end on time, also those of the very keys.
+func leasesEndUnderFences(s *stage) {
+	const ttl, late = 2 * time.Second, 3 * time.Second
+	s.expect(s.stopAutomaticMoves())
+	s.createKeyspace()
+	time.Sleep(2 * ttl) // a new leader spares leases
+	n := s.nodes[0]
+	key := func(lease int64, i int) []byte { return fmt.Appendf(nil, "t/%d/%d", lease, i) }
+	ctx, stop := context.WithCancel(context.Background())
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer stop()
+	for i, ttl := range []time.Duration{time.Hour, time.Hour, ttl, ttl} {
+		s.inSpace(n, leaseOp(kvpb.OpKind_OP_GRANT, int64(i+1), ttl))
+	}
+	for i := range 12 {
+		lease := int64(1 + i%3)
+		fence := &kvpb.Guard{Kind: kvpb.GuardKind_GUARD_EXISTS, Key: key(lease, i), Fence: true}
+		s.inSpace(n, &kvpb.Op{Kind: kvpb.OpKind_OP_PUT, Key: fence.Key, Lease: lease})
+		writers.Go(func() {
+			put := &kvpb.Op{Kind: kvpb.OpKind_OP_PUT, Key: fmt.Appendf(nil, "fenced/%d", i)}
+			for ctx.Err() == nil {
+				if w, _ := n.server().Router().Txn(ctx, &kvpb.Txn{Guards: []*kvpb.Guard{fence}, Then: []*kvpb.Op{put}}, nil); w.Result.GetStatus() == kvpb.Status_STATUS_CONDITION_FAILED {
+					return
+				}
+				time.Sleep(time.Millisecond)
+			}
+		})
+	}
+	revoking, cancel := context.WithTimeout(ctx, late)
+	defer cancel()
+	if _, err := n.server().Router().Txn(revoking, &kvpb.Txn{Then: []*kvpb.Op{leaseOp(kvpb.OpKind_OP_REVOKE, 2, 0)}}, nil); err != nil {
+		s.watch.violation("K5: a lease whose keys are fences cannot be revoked: %v", err)
+	}
+	s.expect(s.await(ttl+late, 100*time.Millisecond, func() string {
+		if _, has := s.spaceMachines()[0].Keyspace(); has.Leases != 1 {
+			return fmt.Sprintf("K5: %d leases are left under fences, want one", has.Leases)
+		}
+		return ""
+	}))
+}
+
+// keyspaceKeepsRevisions: revisions outlast the history until a client compacts them, or they outgrow their
+// share of the quota.
+func keyspaceKeepsRevisions(s *stage) {
+	s.createKeyspace()
+	put := func(times int) {
+		for range times {
+			s.inSpace(s.nodes[0], &kvpb.Op{Kind: kvpb.OpKind_OP_PUT, Key: []byte("t/key"), Value: make([]byte, 200)})
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	later := func(what string, ok func(*kvpb.KeyspaceStatus) bool) {
+		time.Sleep(2 * time.Minute)
+		if _, has := s.spaceMachines()[0].Keyspace(); !ok(has) {
+			s.watch.violation("K4: %s: %v", what, has)
+		}
+	}
+	time.Sleep(time.Minute) // until versions follow the clock
+	put(10)
+	later("revisions were dropped unasked", func(has *kvpb.KeyspaceStatus) bool { return has.CompactedRevision == 0 })
+	s.inSpace(s.nodes[0], &kvpb.Op{Kind: kvpb.OpKind_OP_COMPACT, Key: spacePrefix, Revision: 9})
+	later("compacting does not free just the older revisions", func(has *kvpb.KeyspaceStatus) bool {
+		return has.CompactedRevision == 9 && has.RetainedBytes < 6*has.LiveBytes
+	})
+	put(60)
+	later("the history does not fill its share", func(has *kvpb.KeyspaceStatus) bool {
+		return has.RetainedBytes > spaceQuota/16 && has.RetainedBytes < spaceQuota/4
+	})
 }
 
 // keyspaceRecovered: two of three replicas are lost with revisions that the third lacks. None of those
