@@ -19,6 +19,7 @@ import (
 func backupCommand(env lookupEnv) *cobra.Command {
 	var f clientFlags
 	var keep retentionFlag
+	var recipients recipientFlags
 	follow, baseEvery := false, 24*time.Hour
 	cmd := &cobra.Command{
 		Use:   "backup TARGET",
@@ -35,17 +36,24 @@ AWS_ENDPOINT_URL. The password of https://user@host/path is in QUORATE_BACKUP_PA
 --keep counts and removes only this cluster's backups. If the target has backups of
 another cluster, the command prints a warning and leaves them alone.
 
+With --recipient or --recipients-file, the backup is encrypted to public keys of age, which
+age-keygen makes. Only restore and a full verify need a private key.
+
 Old versions are read, so the backup must end within the setting history.
 
 With --follow, the command keeps running and also writes every change, so that any moment
 can be restored. When it is started again, it continues where it ended. If it was away for
 longer than the setting history, it begins again with all keys.`,
 		Example: "  quorate backup /srv/backup --keep 7\n  quorate backup /srv/backup --follow --keep 7d\n" +
-			"  quorate backup s3://bucket/prod --follow\n  quorate backup verify /srv/backup\n  quorate restore /srv/backup",
+			"  quorate backup s3://bucket/prod --follow --recipients-file keys.txt\n  quorate backup verify /srv/backup\n  quorate restore /srv/backup",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("base-every") && !follow {
 				return usagef("--base-every requires --follow")
+			}
+			to, err := recipients.read()
+			if err != nil {
+				return err
 			}
 			t, err := f.backupTarget(args[0])
 			if err != nil {
@@ -53,10 +61,10 @@ longer than the setting history, it begins again with all keys.`,
 			}
 			return f.withOneCluster(cmd.Context(), func(c *client.Client) error {
 				if !follow {
-					return f.backup(cmd, c, t, backup.Retention(keep))
+					return f.backup(cmd, c, t, to, backup.Retention(keep))
 				}
 				log := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), time.Now().Format(time.DateTime), text) }
-				err := backup.Follow(cmd.Context(), c, t, backup.Following{BaseEvery: baseEvery, Keep: backup.Retention(keep), Log: log})
+				err := backup.Follow(cmd.Context(), c, t, backup.Following{BaseEvery: baseEvery, Keep: backup.Retention(keep), Recipients: to, Log: log})
 				if cmd.Context().Err() != nil {
 					return nil
 				}
@@ -65,6 +73,7 @@ longer than the setting history, it begins again with all keys.`,
 		},
 	}
 	f.addTo(cmd, env, formatTable)
+	recipients.addTo(cmd)
 	cmd.Flags().BoolVar(&follow, "follow", false, "keep running, and write all changes too")
 	cmd.Flags().Var((*spanFlag)(&baseEvery), "base-every", "with --follow: write all keys again after this time; 0s = only when needed")
 	cmd.Flags().Var(&keep, "keep", "remove all but this many of the newest backups, or what is not needed to restore the last days, such as 7d")
@@ -72,10 +81,10 @@ longer than the setting history, it begins again with all keys.`,
 	return cmd
 }
 
-func (f *clientFlags) backup(cmd *cobra.Command, c *client.Client, t backup.Target, keep backup.Retention) error {
+func (f *clientFlags) backup(cmd *cobra.Command, c *client.Client, t backup.Target, to backup.Recipients, keep backup.Retention) error {
 	var p backup.Progress
 	stop := showKeys(cmd.ErrOrStderr(), "backing up", &p)
-	b, err := backup.Write(cmd.Context(), c, t, &p)
+	b, err := backup.WriteFor(cmd.Context(), c, t, to, &p)
 	stop()
 	if cmd.Context().Err() != nil {
 		return errors.New("interrupted; the unfinished backup was removed")
@@ -96,6 +105,9 @@ func (f *clientFlags) backup(cmd *cobra.Command, c *client.Client, t backup.Targ
 	}
 	if warning := backup.Others(all, b.Cluster); warning != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), warning)
+	}
+	if b.Encrypted() && slices.ContainsFunc(all, func(o *backup.Backup) bool { return o.RecipientsID == "" }) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: %s also has backups that are not encrypted; 'quorate backup list' shows them\n", t)
 	}
 	return f.showBackup(cmd.OutOrStdout(), b)
 }
@@ -202,19 +214,24 @@ The command shows the backups and asks before it removes them.`,
 func backupVerifyCommand(env lookupEnv) *cobra.Command {
 	f := clientFlags{env: env, output: formatTable}
 	var maxAge time.Duration
-	var cluster string
-	var at pastFlag
+	var which backupChoice
 	cmd := &cobra.Command{
 		Use:   "verify TARGET",
 		Short: "Check a backup",
 		Long: `Read every byte of the newest backup in a target, with the changes that were archived since, and
-print what it holds. Exit code 1 if anything is missing or damaged.`,
+print what it holds. Exit code 1 if anything is missing or damaged.
+
+An encrypted backup is also decrypted if --identity names its private key. Otherwise only the
+checksums are compared, which finds damage, but not deliberate changes.`,
 		Example: "  quorate backup verify /srv/backup --max-age 25h",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			b, err := f.openBackup(cmd, args[0], cluster, at)
+			b, err := f.openBackup(cmd, args[0], &which)
 			if err != nil {
 				return err
+			}
+			if b.Locked() {
+				fmt.Fprintln(cmd.ErrOrStderr(), "note: the backup is encrypted, so only its checksums are verified; a full check needs the private key: use --identity FILE")
 			}
 			var p backup.Progress
 			stop := showKeys(cmd.ErrOrStderr(), "verifying", &p)
@@ -230,8 +247,7 @@ print what it holds. Exit code 1 if anything is missing or damaged.`,
 		},
 	}
 	cmd.Flags().VarP(&f.output, "output", "o", "output format")
-	cmd.Flags().StringVar(&cluster, "cluster", "", "id of the cluster whose backup to check, if the target has several")
-	cmd.Flags().Var(&at, "at", "check what it takes to restore this moment")
+	which.addTo(cmd, "check", "check what it takes to restore this moment")
 	cmd.Flags().Var((*spanFlag)(&maxAge), "max-age", "exit with 1 if the backup, or the latest change in it, is older, such as 25h or 8d")
 	return cmd
 }
@@ -254,46 +270,78 @@ func (f *clientFlags) backupTarget(name string) (backup.Target, error) {
 	})
 }
 
-func (f *clientFlags) openBackup(cmd *cobra.Command, target, cluster string, at pastFlag) (*backup.Backup, error) {
+// backupChoice is the flags that select a backup and open it.
+type backupChoice struct {
+	cluster    string
+	at         pastFlag
+	identities []string // files
+}
+
+func (c *backupChoice) addTo(cmd *cobra.Command, verb, atUsage string) {
+	cmd.Flags().StringVar(&c.cluster, "cluster", "", "id of the cluster whose backup to "+verb+", if the target has several")
+	cmd.Flags().Var(&c.at, "at", atUsage)
+	cmd.Flags().StringArrayVar(&c.identities, "identity", nil, "`file` with the private key of an encrypted backup; may be repeated")
+}
+
+func (f *clientFlags) openBackup(cmd *cobra.Command, target string, which *backupChoice) (*backup.Backup, error) {
+	keys, err := readIdentities(which.identities)
+	if err != nil {
+		return nil, err
+	}
 	t, err := f.backupTarget(target)
 	if err != nil {
 		return nil, err
 	}
-	return backup.OpenCluster(cmd.Context(), t, cluster, kv.Version(at.versionFlag))
+	b, err := backup.OpenCluster(cmd.Context(), t, which.cluster, kv.Version(which.at.versionFlag))
+	if err != nil {
+		return nil, err
+	}
+	if len(keys) > 0 && b.RecipientsID == "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this backup is not encrypted, so anyone with access to the target can have read or written it")
+	}
+	return b, b.Unlock(cmd.Context(), keys)
 }
 
 func (f *clientFlags) showBackup(w io.Writer, b *backup.Backup) error {
-	t := table{heading: backupHeading}
-	return f.show(w, addBackup(&t, b), t)
+	t, docs := backupTable([]*backup.Backup{b})
+	return f.show(w, docs[0], t)
 }
 
 func (f *clientFlags) showBackups(w io.Writer, all []*backup.Backup) error {
-	t, docs := table{heading: backupHeading}, make([]map[string]any, len(all))
-	for i, b := range all {
-		docs[i] = addBackup(&t, b)
-	}
+	t, docs := backupTable(all)
 	return f.show(w, docs, t)
 }
 
-var backupHeading = []string{"FROM", "TO", "AGE", "VERSION", "KEYS", "DATA", "ON DISK", "CLUSTER"}
-
-// addBackup adds a row to a table, and returns the same as a document.
-func addBackup(t *table, b *backup.Backup) map[string]any {
-	from, to := b.Version.Time().UTC(), b.Taken()
-	age := max(time.Since(to), 0).Round(time.Second)
-	t.add(text(from.Local().Format(time.DateTime)), text(to.Local().Format(time.DateTime)), text(kv.Duration(age).String()), text(b.Version.String()),
-		number(b.Keys), cell{text: bytesShown(b.Bytes), right: true}, cell{text: bytesShown(b.Size()), right: true}, text(b.Cluster))
-	return map[string]any{
-		"cluster": b.Cluster, "from": from, "to": to, "version": b.Version.String(), "keys": b.Keys, "bytes": b.Bytes, "size": b.Size(),
+// backupTable returns a row and a document for each backup.
+func backupTable(all []*backup.Backup) (table, []map[string]any) {
+	t := table{heading: []string{"FROM", "TO", "AGE", "VERSION", "KEYS", "DATA", "ON DISK", "CLUSTER"}}
+	mark := slices.ContainsFunc(all, (*backup.Backup).Encrypted)
+	if mark {
+		t.heading = append(t.heading, "ENCRYPTED")
 	}
+	docs := make([]map[string]any, len(all))
+	for i, b := range all {
+		from, to := b.Version.Time().UTC(), b.Taken()
+		age := max(time.Since(to), 0).Round(time.Second)
+		row := []cell{text(from.Local().Format(time.DateTime)), text(to.Local().Format(time.DateTime)), text(kv.Duration(age).String()), text(b.Version.String()),
+			number(b.Keys), {text: bytesShown(b.Bytes), right: true}, {text: bytesShown(b.Size()), right: true}, text(b.Cluster)}
+		docs[i] = map[string]any{
+			"cluster": b.Cluster, "from": from, "to": to, "version": b.Version.String(), "keys": b.Keys, "bytes": b.Bytes, "size": b.Size(),
+		}
+		if mark {
+			encrypted := b.RecipientsID != "" // a plain base stays readable whatever follows it
+			row, docs[i]["encrypted"] = append(row, text(map[bool]string{true: "yes", false: "no"}[encrypted])), encrypted
+		}
+		t.add(row...)
+	}
+	return t, docs
 }
 
 func restoreCommand(env lookupEnv) *cobra.Command {
 	var f clientFlags
 	var k keyFlag
 	var o backup.Order
-	var cluster string
-	var at pastFlag
+	var which backupChoice
 	cmd := &cobra.Command{
 		Use:   "restore TARGET",
 		Short: "Restore keys from a backup",
@@ -306,7 +354,7 @@ refuses is printed as a warning, and its keys are restored all the same.
 The result is the latest state that the backup has. --at restores an earlier one: any, if
 changes were archived with 'quorate backup --follow', and otherwise the VERSION of a backup
 in 'quorate backup list'. If the target has backups of several clusters, choose one with
---cluster.
+--cluster. An encrypted backup needs --identity.
 
 The cluster, or the part of it with --prefix, must be empty. --existing keep writes only
 keys that do not exist, and --existing replace also overwrites the others. Keys that the
@@ -325,17 +373,19 @@ named: a newer backup may have been taken of the unfinished result.`,
 			if err := k.decodeAll(&o.Prefix); err != nil {
 				return err
 			}
-			b, err := f.openBackup(cmd, args[0], cluster, at)
+			b, err := f.openBackup(cmd, args[0], &which)
 			if err != nil {
 				return err
+			}
+			if b.Locked() {
+				return fmt.Errorf("%w: name the file of its private key with --identity", backup.ErrLocked)
 			}
 			return f.withOneCluster(cmd.Context(), func(c *client.Client) error { return f.restore(cmd, c, b, o) })
 		},
 	}
 	f.addTo(cmd, env, formatTable)
 	k.addTo(cmd)
-	cmd.Flags().StringVar(&cluster, "cluster", "", "id of the cluster whose backup to restore, if the target has several")
-	cmd.Flags().Var(&at, "at", "restore the state of this version or time, or of a time ago, such as 5m")
+	which.addTo(cmd, "restore", "restore the state of this version or time, or of a time ago, such as 5m")
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "restore only keys that begin with this")
 	cmd.Flags().StringVar((*string)(&o.Existing), "existing", "", "what to do with keys that exist: keep or replace (default: restore nothing if there are any)")
 	return cmd

@@ -7,9 +7,12 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"filippo.io/age"
 
 	"github.com/quorate-db/quorate/internal/backup"
 )
@@ -84,5 +87,48 @@ func TestEndpointsOfTwoClusters(t *testing.T) {
 	other.Close()
 	if got := transcript("backup "+dir, "", env); !strings.HasPrefix(got, "exit 0") {
 		t.Error(got)
+	}
+}
+
+func TestEncryptedBackup(t *testing.T) {
+	n, dir := startNode(), t.TempDir()
+	defer n.server.Close()
+	var public []string
+	for _, name := range []string{"first", "spare", "wrong"} {
+		key, err := age.GenerateX25519Identity()
+		if err != nil {
+			t.Fatal(err)
+		}
+		public = append(public, key.Recipient().String())
+		for path, text := range map[string]string{name + ".key": key.String(), name + ".pub": key.Recipient().String()} {
+			if err := os.WriteFile(filepath.Join(dir, path), []byte("\ufeff# saved on Windows\r\n"+text+" \r\n"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for _, step := range []struct{ line, exit, want string }{
+		{"put k v", "0", ""},
+		{"backup $DIR/b", "0", ""},
+		{"backup verify $DIR/b --identity $DIR/first.key", "0", "warning: this backup is not encrypted"},
+		{"backup $DIR/b --recipient=", "2", "want public keys"},
+		{"backup $DIR/b --recipients-file $DIR/first.key", "2", "this is a private key"},
+		{"put k w", "0", ""},
+		{"backup $DIR/b --recipients-file $DIR/spare.pub --recipient " + public[0], "0", "also has backups that are not encrypted"},
+		{"backup list $DIR/b", "0", "ENCRYPTED"},
+		{"backup $DIR/b", "1", "add --recipient"},
+		{"backup verify $DIR/b", "0", "only its checksums"},
+		{"backup verify $DIR/b --identity $DIR/wrong.key", "1", "the private key is wrong"},
+		{"backup verify $DIR/b --identity $DIR/first.pub", "2", "this is a public key"},
+		{"backup verify $DIR/b --identity AGE-SECRET-KEY-1X", "2", "not the key itself"},
+		{"backup verify $DIR/b --identity $DIR/first.key", "0", "yes"},
+		{"put k x", "0", ""},
+		{"restore $DIR/b --existing replace", "1", "--identity"},
+		{"restore $DIR/b --existing replace --identity $DIR/wrong.key --identity $DIR/spare.key", "0", "RESTORED"},
+		{"get k", "0", "w"},
+	} {
+		got := transcript(strings.ReplaceAll(step.line, "$DIR", dir), "", map[string]string{"QUORATE_ENDPOINT": n.server.URL})
+		if !strings.HasPrefix(got, "exit "+step.exit) || !strings.Contains(got, step.want) {
+			t.Fatalf("quorate %s:\n%s", step.line, got)
+		}
 	}
 }

@@ -81,6 +81,7 @@ var confined = map[string][]string{
 	"github.com/HdrHistogram/hdrhistogram-go": {"internal/bench"},
 	module + "/kv/api":                        {"httpd", "client", "internal/backup"},
 	"github.com/klauspost/compress":           {"internal/backup"},
+	"filippo.io/age":                          {"internal/backup"},
 	"github.com/aws":                          {"internal/backup"},
 }
 

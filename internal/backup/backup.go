@@ -8,6 +8,8 @@
 //	base/<version>-<random>.json          the index, written last: without it, there is no base
 //	changes/<from>-<to>-<cluster>-<random>-<sum>.zst   all changes above one version up to another
 //
+// The files of an encrypted backup end in .age. It also has base/<version>-<random>-index.json.age.
+//
 // Files of changes may overlap, as those of two writers do: each is complete, so any that join
 // without a gap lead from a base to a later moment. No two writers use the same name, so that one
 // that fails removes nothing of the other.
@@ -44,6 +46,8 @@ const (
 	changesDir = "changes"
 	indexExt   = ".json"
 	fileExt    = ".zst"
+
+	encryptedExt = ".age" // follows another
 )
 
 // The formats that this release reads and writes. That of an index covers the files of its base. A
@@ -55,6 +59,8 @@ const (
 	// formatRules adds all placement rules to an index, and to the first line of a file of changes.
 	// It also adds the keyspaces to an index, and revisions and leases to their keys.
 	formatRules = 2
+	// formatEncrypted is formatRules with all files encrypted, but for a part of the index.
+	formatEncrypted = 3
 )
 
 // Index describes a base.
@@ -67,7 +73,21 @@ type Index struct {
 	Files     []File        `json:"files"`
 	Rules     []client.Rule `json:"rules,omitempty"`
 	Keyspaces []Keyspace    `json:"keyspaces,omitempty"`
-	Sum       string        `json:"sha256"` // of this document without these digits
+
+	// Only in formatEncrypted. The ids let a follower see, without a private key, that it needs a new base.
+	EncryptedIndex File   `json:"encrypted_index,omitzero"`
+	RecipientsID   string `json:"recipients_id,omitempty"`
+	KeyspacesID    string `json:"keyspaces_id,omitempty"`
+
+	Sum string `json:"sha256"` // of this document without these digits
+}
+
+// allFiles returns the files of a base beside its readable index.
+func (x *Index) allFiles() []File {
+	if x.Format == formatEncrypted {
+		return append(slices.Clone(x.Files), x.EncryptedIndex)
+	}
+	return x.Files
 }
 
 // File is a part of a base.
@@ -85,9 +105,10 @@ type Backup struct {
 	// Gap is where changes begin that do not join these, 0 if there are none.
 	Gap kv.Version
 
-	target  Target
-	name    string // of the index
-	changes []changes
+	target     Target
+	name       string // of the index
+	changes    []changes
+	identities Identities
 }
 
 // Taken returns the moment whose state the backup holds, by the cluster's clocks.
@@ -95,7 +116,7 @@ func (b *Backup) Taken() time.Time { return b.Through.Time().UTC() }
 
 // Size returns the bytes of the base in the target.
 func (b *Backup) Size() (size int64) {
-	for _, f := range b.Files {
+	for _, f := range b.allFiles() {
 		size += f.Size
 	}
 	return size
@@ -109,6 +130,8 @@ type changes struct {
 	sum      string
 }
 
+func (c changes) encrypted() bool { return strings.HasSuffix(c.name, encryptedExt) }
+
 func changesName(from, to kv.Version, cluster string, data []byte) string {
 	return fmt.Sprintf("%020d-%020d-%s-%s-%s%s", from, to, cluster, random(), sumOf(data)[:16], fileExt)
 }
@@ -116,8 +139,9 @@ func changesName(from, to kv.Version, cluster string, data []byte) string {
 func random() string { return rand.Text()[:8] }
 
 func parseChanges(name string) (c changes, ok bool) {
-	parts := strings.Split(strings.TrimSuffix(name, fileExt), "-")
-	if len(parts) != 5 || !strings.HasSuffix(name, fileExt) {
+	stem, ok := strings.CutSuffix(strings.TrimSuffix(name, encryptedExt), fileExt)
+	parts := strings.Split(stem, "-")
+	if len(parts) != 5 || !ok {
 		return c, false
 	}
 	c = changes{name: name, from: parsePadded(parts[0]), to: parsePadded(parts[1]), cluster: parts[2], sum: parts[4]}
@@ -198,13 +222,20 @@ func sumOf(data []byte) string {
 // Progress counts keys, for a progress bar.
 type Progress = bulk.Progress
 
-// Verify reads the whole backup and reports everything that is missing or damaged.
+// Verify reads the whole backup and reports everything that is missing or damaged. If the backup is
+// locked, it checks only the sums.
 func (b *Backup) Verify(ctx context.Context, p *Progress) error {
 	p.Total.Store(b.Keys)
 	var all error
+	locked := b.Locked()
+	if locked && b.Format == formatEncrypted {
+		_, all = b.fetch(ctx, b.encryptedIndex())
+	}
 	strays := straysOf(b)
 	err := b.read(ctx, func(f part, data []byte, err error) error {
-		if err == nil {
+		if locked {
+			p.Done.Add(max(f.keys, 0))
+		} else if err == nil {
 			_, err = f.unpack(data, func(l *line) error {
 				if p.Done.Add(1); f.after != 0 {
 					strays.note(l)
@@ -215,7 +246,7 @@ func (b *Backup) Verify(ctx context.Context, p *Progress) error {
 		all = errors.Join(all, err)
 		return nil
 	})
-	return errors.Join(err, all, b.checkGap(), strays.check())
+	return errors.Join(err, all, b.checkGap(), b.checkEncryption(), strays.check())
 }
 
 // checkGap returns an error if the target has later changes than those that can be restored.

@@ -54,7 +54,7 @@ func readCatalog(ctx context.Context, t Target) (c *catalog, err error) {
 	for i, name := range names {
 		group.Go(func() (err error) {
 			bases[i], err = readIndex(ctx, t, name)
-			if errors.Is(err, errDamaged) || errors.Is(err, errMissing) || errors.Is(err, errFormat) {
+			if errors.Is(err, errDamaged) || errors.Is(err, errMissing) || errors.Is(err, errFormat) || errors.Is(err, errAltered) {
 				errs[i], err = err, nil
 			}
 			return err
@@ -83,8 +83,12 @@ func readIndex(ctx context.Context, t Target, name string) (*Backup, error) {
 	if json.Unmarshal(data, &b.Index) != nil || sumOf(bytes.Replace(data, []byte(b.Sum), nil, 1)) != b.Sum || b.Version != baseVersion(name) {
 		return nil, fmt.Errorf("%s in %s is %w", path, t, errDamaged)
 	}
-	if b.Format != formatKeys && b.Format != formatRules {
-		return nil, fmt.Errorf("%s in %s has format %d, this release reads up to %d: %w", path, t, b.Format, formatRules, errFormat)
+	if b.Format < formatKeys || b.Format > formatEncrypted {
+		return nil, fmt.Errorf("%s in %s has format %d, this release reads up to %d: %w", path, t, b.Format, formatEncrypted, errFormat)
+	}
+	if encrypted := b.Format == formatEncrypted; encrypted != (b.RecipientsID != "") ||
+		slices.ContainsFunc(b.allFiles(), func(f File) bool { return strings.HasSuffix(f.Name, encryptedExt) != encrypted }) {
+		return nil, fmt.Errorf("%s in %s has files of another format: %w", path, t, errAltered)
 	}
 	b.Through = b.Version
 	return b, nil

@@ -24,6 +24,12 @@ const fileBytes = 32 << 20
 type header struct {
 	Format int           `json:"format,omitempty"`
 	Rules  []client.Rule `json:"rules,omitempty"` // formatRules: all that the cluster had at the end of the file
+
+	// Only in formatEncrypted.
+	Cluster   string     `json:"cluster,omitempty"`
+	From      kv.Version `json:"from,string,omitempty"`
+	To        kv.Version `json:"to,string,omitempty"`
+	Keyspaces []Keyspace `json:"keyspaces,omitempty"`
 }
 
 // line is a key, or a change of one. Its form is that of scans and watches.
@@ -115,8 +121,9 @@ func (p *packer) finishChanges(h header) ([]byte, error) {
 }
 
 // unpack calls each with every line of a file but its header, whose format the lines get. It returns
-// the header, if there is one, and the number of the other lines.
-func unpack(data []byte, each func(*line) error) (h header, lines int64, err error) {
+// the header, if there is one, and the number of the other lines. newest is the highest format that
+// such a file can have.
+func unpack(data []byte, newest int, each func(*line) error) (h header, lines int64, err error) {
 	unzip, err := zstd.NewReader(bytes.NewReader(data), zstd.WithDecoderConcurrency(1))
 	if err != nil {
 		return h, 0, err
@@ -129,8 +136,8 @@ func unpack(data []byte, each func(*line) error) (h header, lines int64, err err
 			return h, lines, nil
 		}
 		switch {
-		case l.Format < 0 || l.Format > formatRules:
-			return h, lines, fmt.Errorf("the file has format %d, this release reads up to %d: %w", l.Format, formatRules, errFormat)
+		case l.Format < 0 || l.Format > newest:
+			return h, lines, fmt.Errorf("the file has format %d, this release reads up to %d: %w", l.Format, newest, errFormat)
 		case err != nil:
 			return h, lines, fmt.Errorf("damaged after %d keys: %w", lines, err)
 		case l.Format != 0:

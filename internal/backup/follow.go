@@ -25,8 +25,9 @@ const (
 
 // Following describes how to follow a cluster.
 type Following struct {
-	BaseEvery time.Duration // a new base after this time; 0 = only if one is needed
-	Keep      Retention     // applied after each new base
+	BaseEvery  time.Duration // a new base after this time; 0 = only if one is needed
+	Keep       Retention     // applied after each new base
+	Recipients Recipients    // who can read the files; a new base is written if they have changed
 	// Log is called with a line of text when something happens that an operator may want to know.
 	Log func(string)
 
@@ -98,10 +99,13 @@ type follower struct {
 	keyspaces []Keyspace // of the base that the changes join
 }
 
-// resume finds out where the changes in the target end.
+// resume finds out where the changes in the target end, and whether a base is needed.
 func (f *follower) resume(ctx context.Context) error {
 	c, err := readCatalog(ctx, f.target)
 	if err != nil {
+		return err
+	}
+	if err := keepEncrypted(ctx, f.target, f.cluster, f.Recipients); err != nil {
 		return err
 	}
 	if err := c.unreadableError(); err != nil {
@@ -110,37 +114,49 @@ func (f *follower) resume(ctx context.Context) error {
 	if note := Others(c.bases, f.cluster); note != "" {
 		f.Log(note)
 	}
+	if f.keyspaces, err = readKeyspaces(ctx, f.client); err != nil {
+		return err
+	}
 	for _, b := range slices.Backward(c.of(f.cluster)) {
-		b.follow(c.changes, 0)
-		if f.based.Load() == 0 {
-			f.based.Store(uint64(b.Version))
-			f.since, f.keyspaces = b.Version, b.Keyspaces
+		if !b.hasKeyspaces(f.keyspaces) { // its changes must not lead across the change of a keyspace
+			if f.since == 0 {
+				f.Log("the keyspaces have changed after " + moment(b.Version) + ": beginning again with all keys")
+			}
+			break
+		}
+		if b.follow(c.changes, 0); f.since == 0 {
+			f.since = b.Version
 			f.noteRules(header{Format: b.Format, Rules: b.Rules})
-		}
-		if !slices.EqualFunc(b.Keyspaces, f.keyspaces, Keyspace.equal) {
-			break // the changes after this base must not lead across the change of a keyspace
-		}
-		if n := len(b.changes); n > 0 {
-			f.since = b.Through
-			last := b.parts()[len(b.Files)+n-1]
-			data, err := b.fetch(ctx, last)
-			if err == nil { // lines that cannot be read are for Verify to report
-				h, _ := last.unpack(data, func(*line) error { return nil })
-				f.noteRules(h)
+			if b.RecipientsID == f.Recipients.id && b.checkEncryption() == nil {
+				f.based.Store(uint64(b.Version))
 			}
-			if errors.Is(err, errDamaged) || errors.Is(err, errMissing) { // an interrupted Put has left it, or another writer removes it
-				f.Log(err.Error())
-				f.since, err = last.after, f.target.Delete(ctx, last.path)
-			}
-			return err
+		}
+		if len(b.changes) > 0 {
+			return f.continueAfter(ctx, b)
 		}
 	}
 	return nil
 }
 
+// continueAfter resumes at the end of a backup's changes, unless their last file is incomplete.
+func (f *follower) continueAfter(ctx context.Context, b *Backup) error {
+	f.since = b.Through
+	last := b.parts()[len(b.Files)+len(b.changes)-1]
+	data, err := b.fetch(ctx, last)
+	if err == nil && !last.encrypted() { // lines that cannot be read are for Verify to report
+		h, _ := last.unpack(data, func(*line) error { return nil })
+		f.noteRules(h)
+	}
+	if errors.Is(err, errDamaged) || errors.Is(err, errMissing) { // an interrupted Put has left it, or another writer removes it
+		f.Log(err.Error())
+		f.since, err = last.after, f.target.Delete(ctx, last.path)
+	}
+	return err
+}
+
 // noteRules records the rules of a file that is in the target.
 func (f *follower) noteRules(h header) {
-	if h.Format == formatRules {
+	if h.Format >= formatRules {
 		f.savedRules = h.Rules
 		f.hadRules.Store(true)
 	}
@@ -248,14 +264,19 @@ func (f *follower) put(ctx context.Context) error {
 		return err
 	}
 	h := header{Format: formatKeys}
-	if f.rules != nil || f.keyspaces != nil || f.hadRules.Load() {
+	if !f.Recipients.none() {
+		h = header{Format: formatEncrypted, Rules: f.rules, Cluster: f.cluster, From: f.since, To: f.through, Keyspaces: f.keyspaces}
+	} else if f.rules != nil || f.keyspaces != nil || f.hadRules.Load() {
 		h = header{Format: formatRules, Rules: f.rules}
 	}
 	data, err := f.out.finishChanges(h)
+	if err == nil {
+		data, err = f.Recipients.encrypt(data)
+	}
 	if err != nil {
 		return err
 	}
-	name := changesDir + "/" + changesName(f.since, f.through, f.cluster, data)
+	name := changesDir + "/" + changesName(f.since, f.through, f.cluster, data) + f.Recipients.ext()
 	if err := f.target.Put(ctx, name, data); err != nil {
 		return errors.Join(err, f.target.Delete(ctx, name))
 	}
@@ -290,7 +311,7 @@ func (f *follower) writeBases(ctx context.Context) error {
 			}
 		}
 		f.Log("backing up all keys")
-		b, err := writeBase(ctx, f.client, f.cluster, f.target, &Progress{})
+		b, err := writeBase(ctx, f.client, f.cluster, f.target, f.Recipients, &Progress{})
 		if err != nil {
 			return err
 		}

@@ -55,13 +55,19 @@ func (c *cluster) follow(t *testing.T, to Target, o Following) (stop func()) {
 func (c *cluster) await(t *testing.T, from Target) {
 	t.Helper()
 	now := c.data.Version()
+	c.awaitBackup(t, from, func(b *Backup) bool { return b.Through >= now })
+}
+
+// awaitBackup waits until the newest backup verifies and is as wanted.
+func (c *cluster) awaitBackup(t *testing.T, from Target, wanted func(*Backup) bool) {
+	t.Helper()
 	for until := time.Now().Add(3 * time.Minute); ; time.Sleep(20 * time.Millisecond) {
 		b, err := Open(t.Context(), from, 0)
-		if err == nil && b.Through >= now && b.Verify(t.Context(), &Progress{}) == nil {
+		if err == nil && wanted(b) && b.Verify(t.Context(), &Progress{}) == nil {
 			return
 		}
 		if time.Now().After(until) {
-			t.Fatalf("changes up to %s were not archived: %+v, %v", now, b, err)
+			t.Fatalf("the backup is still %+v, %v", b, err)
 		}
 	}
 }

@@ -36,6 +36,26 @@ type Keyspace struct {
 	QuotaBytes int64       `json:"quota_bytes"`
 	DefaultTTL kv.Duration `json:"default_ttl,omitzero"`
 	History    kv.Duration `json:"history,omitzero"`
+
+	shard uint64 // only as read from a cluster
+}
+
+// keyspacesID returns a sum that changes with the keyspaces of a cluster. Their shards stand in for
+// names and prefixes, which could be guessed from a sum.
+func keyspacesID(all []Keyspace) string {
+	var text []byte
+	for _, k := range all {
+		text = fmt.Appendln(text, k.shard, k.Stage, k.QuotaBytes, int64(k.DefaultTTL), int64(k.History))
+	}
+	return sumOf(text)[:16]
+}
+
+// hasKeyspaces reports whether a base has the keyspaces that were read from its cluster.
+func (b *Backup) hasKeyspaces(now []Keyspace) bool {
+	if b.Format == formatEncrypted {
+		return b.KeyspacesID == keyspacesID(now)
+	}
+	return slices.EqualFunc(b.Keyspaces, now, Keyspace.equal)
 }
 
 // readKeyspaces returns the keyspaces of a cluster, nil if it has none.
@@ -50,7 +70,7 @@ func readKeyspaces(ctx context.Context, c *client.Client) (out []Keyspace, err e
 	}
 	for _, k := range all {
 		if k.Stage == stageLoading || k.Stage == stageOpen || k.Stage == stageDropping {
-			out = append(out, Keyspace{k.Name, api.DecodeBytes(k.Prefix, k.PrefixB64), k.Stage, k.QuotaBytes, k.DefaultTTL, k.History})
+			out = append(out, Keyspace{k.Name, api.DecodeBytes(k.Prefix, k.PrefixB64), k.Stage, k.QuotaBytes, k.DefaultTTL, k.History, k.Shard})
 		}
 	}
 	return out, nil

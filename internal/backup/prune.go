@@ -76,17 +76,17 @@ func Remove(ctx context.Context, t Target, cluster string, confirm func([]*Backu
 
 // hasFiles reports whether the target lists all files of a base.
 func (c *catalog) hasFiles(b *Backup) bool {
-	return !slices.ContainsFunc(b.Files, func(f File) bool {
+	return !slices.ContainsFunc(b.allFiles(), func(f File) bool {
 		_, found := slices.BinarySearch(c.files, f.Name)
 		return !found
 	})
 }
 
-// indexOf returns the name of the index to which a file in baseDir belongs, "" if it is not a file
-// of keys.
+// indexOf returns the name of the index to which a file in baseDir belongs, "" if it is not a part
+// of a base.
 func indexOf(name string) string {
 	end := strings.LastIndexByte(name, '-')
-	if end < 0 || baseVersion(name) == 0 || !strings.HasSuffix(name, fileExt) {
+	if end < 0 || baseVersion(name) == 0 || !strings.HasSuffix(name, fileExt) && !strings.HasSuffix(name, encryptedExt) {
 		return ""
 	}
 	return name[:end] + indexExt

@@ -26,7 +26,10 @@ type part struct {
 	sum            string // the beginning of its SHA-256
 	keys           int64  // how many lines it has, -1 if that is unknown
 	after, through kv.Version
+	changes        changes // what its name says; zero in a base
 }
+
+func (f *part) encrypted() bool { return strings.HasSuffix(f.path, encryptedExt) }
 
 // parts returns the files of a backup. Those of the base come first.
 func (b *Backup) parts() (all []part) {
@@ -35,7 +38,7 @@ func (b *Backup) parts() (all []part) {
 	}
 	after := b.Version
 	for _, c := range b.changes {
-		all = append(all, part{path: changesDir + "/" + c.name, sum: c.sum, keys: -1, after: after, through: min(c.to, b.Through)})
+		all = append(all, part{path: changesDir + "/" + c.name, sum: c.sum, keys: -1, after: after, through: min(c.to, b.Through), changes: c})
 		after = c.to
 	}
 	return all
@@ -75,10 +78,16 @@ func (b *Backup) read(ctx context.Context, use func(part, []byte, error) error) 
 	return nil
 }
 
+// fetch reads a file and checks its sum. It decrypts it unless the backup is locked.
 func (b *Backup) fetch(ctx context.Context, f part) ([]byte, error) {
 	data, err := get(ctx, b.target, f.path)
 	if err == nil && (f.sum == "" || !strings.HasPrefix(sumOf(data), f.sum)) {
 		return nil, fmt.Errorf("%s in %s is %w", f.path, b.target, errDamaged)
+	}
+	if err == nil && f.encrypted() && len(b.identities) > 0 {
+		if data, err = b.identities.decrypt(data); err != nil {
+			return nil, fmt.Errorf("%s in %s: %w", f.path, b.target, err)
+		}
 	}
 	return data, err
 }
@@ -94,7 +103,11 @@ func get(ctx context.Context, t Target, path string) ([]byte, error) {
 
 // unpack calls each with the lines that belong to the backup, and returns the file's header.
 func (f *part) unpack(data []byte, each func(*line) error) (header, error) {
-	h, lines, err := unpack(data, func(l *line) error {
+	newest := formatRules
+	if f.encrypted() {
+		newest = formatEncrypted
+	}
+	h, lines, err := unpack(data, newest, func(l *line) error {
 		if l.Version <= f.after || l.Version > f.through {
 			return nil
 		}
@@ -102,6 +115,9 @@ func (f *part) unpack(data []byte, each func(*line) error) (header, error) {
 	})
 	if err == nil && f.keys >= 0 && lines != f.keys {
 		err = fmt.Errorf("damaged: it has %d keys instead of %d", lines, f.keys)
+	}
+	if c := f.changes; err == nil && c.encrypted() && (h.Cluster != c.cluster || h.From != c.from || h.To != c.to) {
+		err = fmt.Errorf("its content does not match its name: %w", errAltered)
 	}
 	if err != nil {
 		return h, fmt.Errorf("%s: %w", f.path, err)

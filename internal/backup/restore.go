@@ -60,6 +60,7 @@ type restorer struct {
 	progress *Progress
 	latest   map[string]outcome // of the keys that have changed since the base
 	rules    []client.Rule      // the latest that the backup has
+	saved    []Keyspace         // likewise
 
 	keyspaces []loading
 	strays    *strays
@@ -73,9 +74,12 @@ type restorer struct {
 // Restore checks all files, then writes the rules and keys of a backup to a cluster, each once. At
 // the end it counts the keys of the cluster, and returns an error if any is missing.
 func (b *Backup) Restore(ctx context.Context, c *client.Client, o Order, p *Progress) (Restored, error) {
-	r := &restorer{order: o, progress: p, latest: map[string]outcome{}, rules: b.Rules, strays: straysOf(b)}
+	if b.Locked() {
+		return Restored{}, ErrLocked
+	}
+	r := &restorer{order: o, progress: p, latest: map[string]outcome{}, rules: b.Rules, saved: b.Keyspaces, strays: straysOf(b)}
 	p.Total.Store(b.Keys)
-	if err := errors.Join(r.prepare(ctx, b), b.checkGap(), r.strays.check()); err != nil {
+	if err := errors.Join(r.prepare(ctx, b), b.checkGap(), b.checkEncryption(), r.strays.check()); err != nil {
 		return Restored{}, err
 	}
 	if o.Existing == Refuse {
@@ -87,7 +91,7 @@ func (b *Backup) Restore(ctx context.Context, c *client.Client, o Order, p *Prog
 			return Restored{}, ErrKeysExist
 		}
 	}
-	if err := r.planKeyspaces(ctx, c, b.Keyspaces); err != nil {
+	if err := r.planKeyspaces(ctx, c, r.saved); err != nil {
 		return Restored{}, err
 	}
 	if err := r.restoreRules(ctx, c); err != nil {
@@ -119,8 +123,11 @@ func (r *restorer) prepare(ctx context.Context, b *Backup) error {
 	err := b.read(ctx, func(f part, data []byte, err error) error {
 		if err == nil && f.after != 0 {
 			var h header
-			if h, err = f.unpack(data, r.note); h.Format == formatRules {
+			if h, err = f.unpack(data, r.note); h.Format >= formatRules {
 				r.rules = h.Rules
+			}
+			if h.Format == formatEncrypted { // a follower without the private key cannot compare names
+				r.saved = h.Keyspaces
 			}
 		}
 		all = errors.Join(all, err)

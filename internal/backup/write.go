@@ -22,6 +22,7 @@ const readersMax = 4
 type writer struct {
 	client   *client.Client
 	target   Target
+	to       Recipients
 	id       string
 	progress *Progress
 
@@ -33,12 +34,17 @@ type writer struct {
 // Write writes all keys of a cluster, as they were at one moment. If it fails, the unfinished
 // backup is removed.
 func Write(ctx context.Context, c *client.Client, t Target, p *Progress) (*Backup, error) {
+	return WriteFor(ctx, c, t, Recipients{}, p)
+}
+
+// WriteFor is Write for a backup that only the recipients can read, if there are any.
+func WriteFor(ctx context.Context, c *client.Client, t Target, to Recipients, p *Progress) (*Backup, error) {
 	cluster, err := c.Cluster(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for tries := 1; ; tries++ {
-		b, err := writeBase(ctx, c, cluster.ID, t, p)
+		b, err := writeBase(ctx, c, cluster.ID, t, to, p)
 		if !errors.Is(err, errKeyspacesChanged) || tries == 3 {
 			return b, err
 		}
@@ -48,7 +54,10 @@ func Write(ctx context.Context, c *client.Client, t Target, p *Progress) (*Backu
 }
 
 // writeBase writes a base of the cluster with an id, and fails if the client reaches another one.
-func writeBase(ctx context.Context, c *client.Client, cluster string, t Target, p *Progress) (*Backup, error) {
+func writeBase(ctx context.Context, c *client.Client, cluster string, t Target, to Recipients, p *Progress) (*Backup, error) {
+	if err := keepEncrypted(ctx, t, cluster, to); err != nil {
+		return nil, err
+	}
 	ranges, err := rangesOf(ctx, c, p)
 	if err != nil {
 		return nil, err
@@ -68,9 +77,11 @@ func writeBase(ctx context.Context, c *client.Client, cluster string, t Target, 
 	if err != nil {
 		return nil, err
 	}
-	w := &writer{client: c, target: t, id: fmt.Sprintf("%020d-%s", first.At, random()), progress: p}
+	w := &writer{client: c, target: t, to: to, id: fmt.Sprintf("%020d-%s", first.At, random()), progress: p}
 	w.index = Index{Format: formatKeys, Cluster: cluster, Version: first.At, Rules: rules, Keyspaces: keyspaces}
-	if rules != nil || keyspaces != nil {
+	if !to.none() {
+		w.index.Format, w.index.RecipientsID, w.index.KeyspacesID = formatEncrypted, to.id, keyspacesID(keyspaces)
+	} else if rules != nil || keyspaces != nil {
 		w.index.Format = formatRules
 	}
 	if err := w.write(ctx, ranges); err != nil {
@@ -194,11 +205,14 @@ func (w *writer) read(ctx context.Context, work <-chan client.Range) error {
 // put writes a file.
 func (w *writer) put(ctx context.Context, p *packer) error {
 	data, err := p.finish()
+	if err == nil {
+		data, err = w.to.encrypt(data)
+	}
 	if err != nil {
 		return err
 	}
 	w.mu.Lock()
-	f := File{Name: fmt.Sprintf("%s-%04d%s", w.id, len(w.names)+1, fileExt), Size: int64(len(data)), Keys: p.keys, Sum: sumOf(data)}
+	f := File{Name: fmt.Sprintf("%s-%04d%s", w.id, len(w.names)+1, fileExt+w.to.ext()), Size: int64(len(data)), Keys: p.keys, Sum: sumOf(data)}
 	w.names = append(w.names, f.Name)
 	w.index.Files = append(w.index.Files, f)
 	w.index.Keys += p.keys
@@ -207,10 +221,29 @@ func (w *writer) put(ctx context.Context, p *packer) error {
 	return w.target.Put(ctx, baseDir+"/"+f.Name, data)
 }
 
+// encryptIndex writes the encrypted copy of the index, and leaves what stays readable.
+func (w *writer) encryptIndex(ctx context.Context) error {
+	data, err := w.index.encode()
+	if err == nil {
+		data, err = w.to.encrypt(data)
+	}
+	if err != nil {
+		return err
+	}
+	f := File{Name: w.id + "-index" + indexExt + encryptedExt, Size: int64(len(data)), Sum: sumOf(data)}
+	w.names, w.index = append(w.names, f.Name), w.index.public(f)
+	return w.target.Put(ctx, baseDir+"/"+f.Name, data)
+}
+
 // finish writes the index, which makes the backup complete.
 func (w *writer) finish(ctx context.Context) error {
 	if err := checkCluster(ctx, w.client, w.index.Cluster); err != nil {
 		return err
+	}
+	if !w.to.none() {
+		if err := w.encryptIndex(ctx); err != nil {
+			return err
+		}
 	}
 	data, err := w.index.encode()
 	if err != nil {
