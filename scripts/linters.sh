@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# linters.sh: checks Python with flake8 and mypy, JavaScript with ESLint, and shell scripts with
-# ShellCheck. It leaves out the files in linters-exempt.txt.
+# linters.sh: checks Python with flake8 and mypy, JavaScript with ESLint, TypeScript with tsc and
+# ESLint, and shell scripts with ShellCheck. It leaves out the files in linters-exempt.txt.
 . "$(dirname "$0")/lib.sh"
 
 python=() javascript=() shell=()
@@ -36,5 +36,10 @@ for file in "${python[@]}"; do
 done
 # Only Debian's own Node.js finds the modules of Debian's ESLint by itself.
 export NODE_PATH=/usr/share/nodejs${NODE_PATH:+:$NODE_PATH}
+# Debian's ESLint has no parser for TypeScript, so it checks the compiler's output.
+lint tsc -p clients/js
+for file in clients/js/dist/*.js; do
+  [ ! -f "$file" ] || javascript+=("$file")
+done
 [ ${#javascript[@]} = 0 ] || lint eslint --format unix "${javascript[@]}"
 exit "$failed"

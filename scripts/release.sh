@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# release.sh VERSION: builds the archives, packages and checksums of a release. It needs GNU tar.
+# release.sh VERSION: builds the archives, packages and checksums of a release. It needs GNU tar,
+# npm and tsc.
 #
 #   PLATFORMS  which to build: linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 #   DIST       where to put them: dist
@@ -64,9 +65,16 @@ for platform in $PLATFORMS; do
     gzip -n >"$work/out/$name.tar.gz"
 done
 
+say "the JavaScript client"
+mkdir "$work/js"
+cp -R LICENSE clients/js/{package.json,tsconfig.json,src} "$work/js"
+cp docs/javascript-client.md "$work/js/README.md"
+(cd "$work/js" && npm pack --offline --no-update-notifier --loglevel=warn >&2)
+mv "$work"/js/*.tgz "$work/out/quorate_${version#v}_js.tgz"
+
 (cd "$work/out" && sha256sum quorate_* >SHA256SUMS)
 mkdir -p "$DIST"
-rm -f "$DIST"/quorate_*.{tar.gz,deb,rpm}
+rm -f "$DIST"/quorate_*.{tar.gz,tgz,deb,rpm}
 mv "$work"/out/* "$DIST"
 say "$DIST"
 ls "$DIST"

@@ -21,7 +21,7 @@ const version = "v1.2.3-rc1"
 
 // TestRelease builds the release of this platform, and uses each of its files.
 func TestRelease(t *testing.T) {
-	need(t, "make", "dpkg")
+	need(t, "make", "dpkg", "npm", "tsc")
 	dist, err := os.MkdirTemp("", "quorate-release-") // unlike t.TempDir, other users can be let in
 	check(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dist) })
@@ -34,6 +34,9 @@ func TestRelease(t *testing.T) {
 	t.Run("archive", func(t *testing.T) {
 		contains(t, sh.run(t, "tar", "-xvf", name+".tar.gz"), "/LICENSE", "/man/quorate.1.gz", "/completions/quorate.zsh", "/systemd/quorate.service")
 		contains(t, sh.run(t, filepath.Join(dist, name, "quorate"), "--version"), version)
+	})
+	t.Run("javascript", func(t *testing.T) {
+		contains(t, sh.run(t, "tar", "-tf", "quorate_1.2.3-rc1_js.tgz"), "package/dist/index.js\n", "package/dist/index.d.ts\n", "package/LICENSE\n")
 	})
 	t.Run("rpm", func(t *testing.T) {
 		need(t, "rpm")

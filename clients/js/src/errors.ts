@@ -1,0 +1,111 @@
+/** What became of a write. */
+export type Outcome = "applied" | "not-applied" | "unknown";
+
+/** @internal The members of a problem document, and what the client adds. */
+export interface Problem {
+  code: string;
+  detail?: string;
+  outcome?: Outcome;
+  retryable?: boolean;
+  status?: number;
+  version?: string;
+  failed_guard?: number;
+  retryAfter?: number;
+  cause?: unknown;
+}
+
+/** A call failed. Wrong arguments are a TypeError instead. */
+export class QuorateError extends Error {
+  override readonly name: string = "QuorateError";
+  /** The reason, as in the HTTP API. */
+  readonly code: string;
+  readonly outcome: Outcome;
+  /** Whether the same call may succeed later. */
+  readonly retryable: boolean;
+  /** The HTTP status, 0 if no response came. */
+  readonly status: number;
+  /** How many milliseconds the node has asked the client to wait. */
+  readonly retryAfter: number;
+
+  /** @internal */
+  constructor(problem: Problem) {
+    super(`${problem.code}: ${problem.detail ?? ""}`, "cause" in problem ? { cause: problem.cause } : {});
+    this.code = problem.code;
+    this.outcome = problem.outcome ?? "not-applied";
+    this.retryable = problem.retryable ?? false;
+    this.status = problem.status ?? 0;
+    this.retryAfter = problem.retryAfter ?? 0;
+  }
+}
+
+/** The write may have been applied. Read the key, or repeat the call with this idempotencyKey. */
+export class OutcomeUnknown extends QuorateError {
+  override readonly name: string = "OutcomeUnknown";
+  declare readonly outcome: "unknown";
+  idempotencyKey: string | undefined;
+}
+
+/** The call had no effect, and never will. */
+export class NotApplied extends QuorateError {
+  override readonly name: string = "NotApplied";
+  declare readonly outcome: "not-applied";
+}
+
+/** The key, lease or keyspace does not exist. */
+export class NotFound extends NotApplied {
+  override readonly name: string = "NotFound";
+}
+
+/** There is no valid token, or it does not allow the call. */
+export class Denied extends NotApplied {
+  override readonly name: string = "Denied";
+}
+
+/** No node could serve the request in time. */
+export class Unavailable extends NotApplied {
+  override readonly name: string = "Unavailable";
+}
+
+/** The write does not fit the stored value, such as an addition to text. */
+export class Conflict extends NotApplied {
+  override readonly name: string = "Conflict";
+}
+
+/** The client has lost a lock that its fence names. */
+export class FenceLost extends Conflict {
+  override readonly name: string = "FenceLost";
+}
+
+/** The condition of a write is false. */
+export class ConditionFailed extends Conflict {
+  override readonly name: string = "ConditionFailed";
+  /** The key's current version, 0n if it does not exist. */
+  readonly version: bigint;
+  /** In a transaction: the index of the false condition. */
+  readonly failedGuard: number | undefined;
+
+  /** @internal */
+  constructor(problem: Problem) {
+    super(problem);
+    this.version = BigInt(problem.version ?? 0);
+    this.failedGuard = problem.failed_guard;
+  }
+}
+
+const classes = new Map<string, typeof QuorateError>([
+  ["not_found", NotFound], ["unauthenticated", Denied], ["forbidden", Denied], ["cross_origin", Denied],
+  ["conflict", Conflict], ["fence_lost", FenceLost], ["condition_failed", ConditionFailed],
+]);
+
+/** @internal Returns the error of the class that fits a problem. */
+export function errorOf(problem: Problem): QuorateError {
+  if (problem.outcome === "unknown") return new OutcomeUnknown(problem);
+  if (problem.outcome === "applied") return new QuorateError(problem);
+  return new (classes.get(problem.code) ?? (problem.retryable ? Unavailable : NotApplied))(problem);
+}
+
+/** @internal Returns the error of a request that may have reached a node. */
+export function unanswered(writes: boolean, details: Omit<Problem, "code">): QuorateError {
+  const problem = { ...details, retryable: true };
+  return errorOf(writes ? { ...problem, code: "outcome_unknown", outcome: "unknown" } : { ...problem, code: "timeout" });
+}
