@@ -45,6 +45,9 @@ func (r *Replica) checkLog() error {
 	if err := r.checkVote(known.voted); err != nil {
 		return err
 	}
+	if err := r.dropDamagedEnd(); err != nil {
+		return err
+	}
 	end, err := r.logEnd()
 	if err != nil {
 		return err

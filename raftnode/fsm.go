@@ -58,6 +58,7 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 	if err != nil && f.r.damage() != nil && kv.CodeOf(err) == kv.CodeCorrupt {
 		f.r.repair.halted.Store(true) // R17
 		f.r.Repair()
+		f.r.wake()
 		return answers
 	}
 	if err != nil {

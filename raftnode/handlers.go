@@ -147,6 +147,9 @@ func (r *Replica) handleAppend(e envelope, in *wireReader, reply func([]byte, er
 		return malformed(err)
 	}
 	if len(m.Entries) > 0 {
+		if r.repair.halted.Load() && r.repair.hopeless.Load() && r.host.logs.exhausted() {
+			return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s has stopped at damaged data, and its log is full", r.id)
+		}
 		if err := r.roomFor(m); err != nil {
 			return err
 		}

@@ -35,6 +35,22 @@ func (r *Replica) CheckLog(pace func(bytes int) error) error {
 	return errors.Join(damage, err, lastErr)
 }
 
+// dropDamagedEnd empties a log whose last entry is damaged, if the state contains that entry. The library
+// could not start with it. No instance runs.
+func (r *Replica) dropDamagedEnd() error {
+	first, err := r.store.FirstIndex()
+	last, lastErr := r.store.LastIndex()
+	if err := errors.Join(err, lastErr); err != nil || last == 0 {
+		return err
+	}
+	err = r.store.GetLog(last, new(raft.Log))
+	if kv.CodeOf(err) != kv.CodeCorrupt || last > r.machine.Applied().Index {
+		return err
+	}
+	r.log.Error("removing a damaged Raft log that is no longer needed", "through", last, "err", err)
+	return r.store.DeleteRange(first, last)
+}
+
 // readLog reads all entries, and returns the last damaged one with its error; zero if there is none.
 func readLog(store LogStore, pace func(bytes int) error) (damaged uint64, damage error) {
 	first, err := store.FirstIndex()

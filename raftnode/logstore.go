@@ -10,7 +10,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/raftnode/raftlog"
+)
+
+const (
+	// readPatience is how long a replica waits for a read error of its log to pass, and readAgain the
+	// pause between two attempts.
+	readPatience = time.Minute
+	readAgain    = 500 * time.Millisecond
 )
 
 // keyCurrentTerm is where the library keeps its term.
@@ -81,13 +89,45 @@ func (s *logStore) GetLog(index uint64, out *raft.Log) error {
 		*out = *l
 		return nil
 	}
-	err := s.inner.GetLog(index, out)
+	err := s.patiently(func() error { return s.inner.GetLog(index, out) })
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) || !s.lenient.Load() {
 		return err
 	}
 	s.r.fail(replicaFailed, fmt.Errorf("read Raft log entry %d: %w", index, err))
 	*out = raft.Log{Index: index, Type: raft.LogNoop}
 	return nil
+}
+
+// Get reads a stable value.
+func (s *logStore) Get(key []byte) (value []byte, err error) {
+	err = s.patiently(func() error { value, err = s.inner.Get(key); return err })
+	return value, err
+}
+
+// GetUint64 reads a stable number.
+func (s *logStore) GetUint64(key []byte) (value uint64, err error) {
+	err = s.patiently(func() error { value, err = s.inner.GetUint64(key); return err })
+	return value, err
+}
+
+// patiently repeats a read while its error may pass, up to readPatience. The replica is mute meanwhile,
+// as if its disk hung (R13).
+func (s *logStore) patiently(read func() error) error {
+	err := read()
+	if err == nil || !reread.MayPass(err) {
+		return err
+	}
+	s.r.log.Warn("cannot read the Raft log; trying again", "err", err)
+	s.r.standBack()
+	defer s.r.comeBack()
+	for began := time.Now(); reread.MayPass(err) && time.Since(began) < readPatience; err = read() {
+		select {
+		case <-time.After(readAgain):
+		case <-s.r.ctx.Done():
+			return err
+		}
+	}
+	return err
 }
 
 // StoreLog appends an entry.

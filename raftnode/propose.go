@@ -89,7 +89,7 @@ func (r *Replica) mayPropose() error {
 	if _, _, leads := r.leading(); !leads || r.aside() {
 		return r.errNotLeader()
 	}
-	return nil
+	return r.errHalted()
 }
 
 // leave stops waiting for a proposal and returns what is known about it.

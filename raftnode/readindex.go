@@ -77,6 +77,11 @@ func (r *Replica) ReadIndex(ctx context.Context) error {
 		if r.aside() {
 			return readError(r.errNotLeader())
 		}
+		if err := r.errHalted(); err != nil {
+			if _, _, leads := r.leading(); leads { // it would never apply the index
+				return readError(err)
+			}
+		}
 		err := r.readOnce(ctx, sidelined)
 		if err == nil {
 			return nil

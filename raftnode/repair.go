@@ -66,6 +66,31 @@ func (r *Replica) damage() error {
 	return nil
 }
 
+// errHalted returns an error if the replica applies no entries. A leader must not log more then: its log
+// cannot be truncated.
+func (r *Replica) errHalted() error {
+	if !r.repair.halted.Load() {
+		return nil
+	}
+	if cause := r.damage(); cause != nil && r.repair.hopeless.Load() {
+		return withShard(r.id, kv.Errorf(kv.CodeCorrupt, kv.OutcomeNotApplied,
+			"shard %s has stopped at damaged data, and no whole copy can be reached: %w", r.id.Shard, cause))
+	}
+	return withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s is being repaired", r.id))
+}
+
+// resume applies the log again if the replica has halted, and no new state has restarted its Raft.
+func (r *Replica) resume() {
+	if !r.repair.halted.Load() {
+		return
+	}
+	r.tell(func() {
+		if r.repair.halted.Load() && r.inst.Load() != nil {
+			r.restartInstance("no state has replaced the damaged one; applying the log again", func() error { return nil })
+		}
+	})
+}
+
 // needs reports whether a state at an index would be installed (protocols.md rule 4: old snapshots
 // are refused).
 func (r *Replica) needs(index uint64) bool {
@@ -76,7 +101,11 @@ func (r *Replica) needs(index uint64) bool {
 // Repair begins to replace the state if it is damaged. It reports whether another replica can
 // be expected to serve meanwhile. The host calls it every second; call it after a read has met damage.
 func (r *Replica) Repair() (relieved bool) {
-	if r.damage() == nil || r.failure.Load() != nil {
+	if r.failure.Load() != nil {
+		return false
+	}
+	if r.damage() == nil {
+		r.resume() // a read error may have passed
 		return false
 	}
 	r.mu.Lock()
@@ -109,7 +138,7 @@ func (r *Replica) runRepair() {
 		r.awaitRepair(repairRetry, func() bool { _, _, leads := r.leading(); return leads != led })
 	}
 	if r.damage() == nil {
-		r.log.Info("the damaged data was replaced", "took", time.Since(began))
+		r.log.Info("the replica's data is whole again", "took", time.Since(began))
 		if hook := r.host.opts.Hooks.Repaired; hook != nil {
 			hook(r.id, cause)
 		}
@@ -197,9 +226,7 @@ func (r *Replica) fetchFrom(leader kv.NodeID) {
 			r.awaitRepair(repairPoll, leads)
 		}
 	}
-	if r.repair.halted.Load() && r.inst.Load() != nil {
-		r.restart("no state has replaced the damaged one; applying the log again")
-	}
+	r.resume()
 }
 
 // handleRepair answers the questions of a damaged replica. They are addressed to a node, because

@@ -22,16 +22,25 @@ func (r *Replica) stalled(begin bool) {
 	}
 	if !begin {
 		r.log.Warn("a write to the Raft log has returned after its deadline")
-		r.mute.Add(-1)
-		r.store.sideline.stalls.Add(-1)
+		r.comeBack()
 		return
 	}
 	r.log.Warn("a write to the Raft log has passed its deadline; giving up leadership until it returns",
 		"deadline", r.host.opts.Timing.WriteDeadline)
+	r.standBack()
+}
+
+// standBack makes the replica mute, and hands its requests and its leadership on, until comeBack.
+func (r *Replica) standBack() {
 	r.mute.Add(1)
 	r.store.sideline.stalls.Add(1)
 	r.dismiss()
 	r.passOn()
+}
+
+func (r *Replica) comeBack() {
+	r.mute.Add(-1)
+	r.store.sideline.stalls.Add(-1)
 }
 
 // passOn asks a follower to start an election. Which follower is up to date is not known here,
@@ -56,14 +65,21 @@ func (r *Replica) passOn() {
 
 // restart stops and starts Raft, for states from which the library does not recover by itself.
 func (r *Replica) restart(why string) {
-	r.tell(func() {
-		r.log.Warn("restarting this replica's Raft", "why", why)
-		if err := r.stopInstance(installStop); err != nil {
-			r.fail(replicaFailed, err)
-			return
-		}
-		r.runInstance()
-	})
+	r.tell(func() { r.restartInstance(why, func() error { return nil }) })
+}
+
+// restartInstance is restart for the supervisor. It calls between while Raft is stopped.
+func (r *Replica) restartInstance(why string, between func() error) {
+	r.log.Warn("restarting this replica's Raft", "why", why)
+	err := r.stopInstance(installStop)
+	if err == nil {
+		err = between()
+	}
+	if err != nil {
+		r.fail(replicaFailed, err)
+		return
+	}
+	r.runInstance()
 }
 
 // errMute is the only answer of a mute replica (R12, R13).

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
@@ -76,7 +77,8 @@ func (db *DB) Verify(pace func(bytes int) error) error {
 
 // Mend takes the next step against the damage that was met in tables, and returns that damage. It
 // marks the replicas that it touches. Once all of them have new data, it cuts the damage out:
-// otherwise compactions would fail at it for ever. It is cheap while there is none.
+// otherwise compactions would fail at it for ever. A replica whose read errors have passed is whole
+// again. Mend is cheap while there is no damage.
 func (db *DB) Mend() ([]engine.Damage, error) {
 	if err := db.enter(); err != nil {
 		return nil, err
@@ -84,14 +86,43 @@ func (db *DB) Mend() ([]engine.Damage, error) {
 	v, ok := db.eng.(engine.Verifier)
 	var all []engine.Damage
 	var err error
+	unreadable := db.unreadable()
 	if ok {
 		all, err = v.Damaged()
 	}
 	db.leave()
+	for r, cause := range unreadable {
+		touches := func(d engine.Damage) bool { return r.current.Load().touches(d.Start, d.End) }
+		if err == nil && !slices.ContainsFunc(all, touches) {
+			r.forgive(cause)
+		}
+	}
 	for _, d := range all {
 		err = errors.Join(err, db.mend(v, d))
 	}
 	return all, err
+}
+
+// unreadable returns the replicas whose damage is a read error, which may pass.
+func (db *DB) unreadable() map[*Replica]*error {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	found := map[*Replica]*error{}
+	for _, r := range db.replicas {
+		if cause := r.damage.Load(); cause != nil && reread.MayPass(*cause) {
+			found[r] = cause
+		}
+	}
+	return found
+}
+
+// forgive ends a damage, and lets the replica apply the entry again at which it has stopped.
+func (r *Replica) forgive(cause *error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.damage.CompareAndSwap(cause, nil) && isCorrupt(r.failed) {
+		r.failed, r.applier = nil, applier{}
+	}
 }
 
 func (db *DB) mend(v engine.Verifier, d engine.Damage) error {

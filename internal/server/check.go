@@ -12,9 +12,11 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/quorate-db/quorate/internal/pebblecheck"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode"
 	"github.com/quorate-db/quorate/raftnode/peer"
+	"github.com/quorate-db/quorate/store/engine"
 )
 
 const (
@@ -160,7 +162,7 @@ func (c *checker) pacer(ctx context.Context, hurry bool) func(bytes int) error {
 	}
 }
 
-// files checks this node's tables and logs.
+// files checks this node's tables and logs, and the other files that it cannot start without.
 func (p pass) files() {
 	wait := p.pacer(p.ctx, p.hurry)
 	pace := func(bytes int) error {
@@ -172,6 +174,20 @@ func (p pass) files() {
 	}
 	for _, d := range p.n.care.mender.step() {
 		p.found("%s: %v", d.File, d.Err)
+	}
+	fsys, dir := p.n.world.FS, p.n.config.DataDir
+	if err := pebblecheck.Metadata(fsys, fsys.PathJoin(dir, storeDir, "engine")); err != nil {
+		p.found("%v", engine.Brief(err))
+	}
+	if err := checkOwnFiles(fsys, dir); err != nil {
+		p.found("%v", err)
+	}
+	damage, err := p.n.raftLog.Verify(p.ctx, pace)
+	for _, d := range damage {
+		p.found("%v", engine.Brief(d))
+	}
+	if err != nil {
+		p.skip("the files of its Raft logs were not all read or replaced: %v", engine.Brief(err))
 	}
 	for _, r := range p.n.host.Replicas() {
 		switch err := r.CheckLog(pace); {

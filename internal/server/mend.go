@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode"
 	"github.com/quorate-db/quorate/store"
@@ -25,6 +27,11 @@ const (
 	asidePrefix = "store.damaged-"
 	// condemnedFile, in storeDir, makes the next start put the database aside.
 	condemnedFile = "DAMAGED"
+
+	// startPatience is how long a start waits for read errors to pass, and stuckPatience how long a
+	// running node does before it gives its database up.
+	startPatience = 15 * time.Second
+	stuckPatience = 2 * time.Minute
 
 	mendEvery = time.Second
 	// repairReported is how long a repair stays among the problems.
@@ -43,6 +50,9 @@ const replaceNode = "If the other nodes serve all shards, move the data director
 
 // withRemedy adds what to do to the error of a start that has met a damaged file.
 func withRemedy(err error) error {
+	if reread.MayPass(err) {
+		return fmt.Errorf("%w. Start the node again when its disk can be read. If the error stays: "+replaceNode, err)
+	}
 	// Pebble marks a table that is missing or cut short only by its text.
 	lostTable := strings.HasPrefix(err.Error(), "raft log: ") && (errors.Is(err, fs.ErrNotExist) || strings.Contains(err.Error(), "object size mismatch"))
 	if kv.CodeOf(err) != kv.CodeCorrupt && !errors.Is(err, errDamagedFile) && !lostTable {
@@ -54,8 +64,10 @@ func withRemedy(err error) error {
 // checkOwnFiles returns an error if a data directory has lost what would make it look new: the id that
 // its logs belong to, or the list of their tables.
 func checkOwnFiles(fsys engine.FS, dir string) error {
-	if err := engine.CheckManifest(fsys, fsys.PathJoin(dir, "raftlog")); err != nil {
+	if err := engine.CheckManifest(fsys, fsys.PathJoin(dir, "raftlog")); errors.Is(err, engine.ErrCorrupt) {
 		return fmt.Errorf("%w: %w", errDamagedFile, err)
+	} else if err != nil {
+		return err
 	}
 	path := fsys.PathJoin(dir, identityFile)
 	data, err := readFile(fsys, path)
@@ -75,6 +87,8 @@ type mender struct {
 	n *Node
 	// turn is held during a step; one slot.
 	turn chan struct{}
+	// calm is when a step last ended without an error; guarded by turn.
+	calm time.Time
 
 	mu       sync.Mutex
 	repairs  int
@@ -103,7 +117,11 @@ func (m *mender) step() []engine.Damage {
 			r.Repair()
 		}
 	}
-	if (errors.Is(err, store.ErrBeyondRepair) || errors.Is(err, engine.ErrCorrupt)) && m.mayRebuild() {
+	if err == nil || m.calm.IsZero() {
+		m.calm = time.Now()
+	}
+	lasting := !reread.MayPass(err) || time.Since(m.calm) >= stuckPatience
+	if (errors.Is(err, store.ErrBeyondRepair) || errors.Is(err, engine.ErrCorrupt)) && lasting && m.mayRebuild() {
 		path := n.world.FS.PathJoin(n.config.DataDir, storeDir, condemnedFile)
 		if engine.WriteFileSynced(n.world.FS, path, []byte(err.Error()+"\n")) == nil {
 			n.die(fmt.Errorf("%w: %w", errRebuild, err))
@@ -147,7 +165,7 @@ func (m *mender) problem() *kv.Problem {
 			Summary: "damage cannot be removed from its database yet: " + engine.Brief(m.stuck).Error(), Help: "check the node's disk, and start the nodes that are down"}
 	case m.repairs > 0 && time.Since(m.repaired) <= repairReported:
 		return &kv.Problem{Code: "disk-damaged", Severity: kv.SeverityInfo, SinceMs: m.repaired.UnixMilli(),
-			Summary: fmt.Sprintf("damaged replicas were rebuilt from whole copies (%d); the latest damage: %v", m.repairs, m.cause),
+			Summary: fmt.Sprintf("damaged replicas are whole again (%d); the latest damage: %v", m.repairs, m.cause),
 			Help:    "check the node's disk, and replace it if this happens again", Command: "quorate check"}
 	}
 	return nil
@@ -215,6 +233,61 @@ func (n *Node) openStore(o store.Options) (*store.DB, error) {
 	return store.Open(o)
 }
 
+// recoverAsides copies the states that are still missing from the databases that earlier runs have put
+// aside. The errors that caused that may have passed, and no other node may have those states.
+func (n *Node) recoverAsides(fsys engine.FS, names []string) {
+	for _, name := range names {
+		if err := n.recoverAside(fsys, fsys.PathJoin(n.config.DataDir, name)); err != nil {
+			n.log.Warn("cannot read all of the database that was put aside", "directory", name, "err", engine.Brief(err))
+		}
+	}
+}
+
+func (n *Node) recoverAside(fsys engine.FS, dir string) error {
+	if err := engine.CheckManifest(fsys, fsys.PathJoin(dir, "engine")); err != nil {
+		return err
+	}
+	old, err := store.Open(store.Options{Dir: dir, FS: fsys, Logger: n.log, OnFatal: n.die})
+	if err != nil {
+		return err
+	}
+	held, err := old.Replicas()
+	for _, record := range n.raftLog.Records() {
+		if !record.Tombstone && slices.Contains(held, record.ID.Shard) {
+			err = errors.Join(err, copyState(old, n.db, record.ID.Shard))
+		}
+	}
+	return errors.Join(err, n.db.Flush(), old.Close())
+}
+
+// copyState installs the state of a shard in another database, if that has none or an older one.
+func copyState(from, to *store.DB, shard kv.ShardID) error {
+	source, err := from.OpenReplica(shard, nil)
+	if err != nil || source.Applied().Index == 0 {
+		return err
+	}
+	target, err := to.OpenReplica(shard, source.Descriptor())
+	if err != nil || target.Applied().Index >= source.Applied().Index {
+		return err
+	}
+	image, err := source.Image()
+	if err != nil {
+		return err
+	}
+	var writing sync.WaitGroup
+	r, w := io.Pipe()
+	writing.Go(func() {
+		_, err := image.WriteTo(w)
+		w.CloseWithError(errors.Join(err, image.Close()))
+	})
+	staged, err := target.Stage(r)
+	r.CloseWithError(err)
+	if writing.Wait(); err != nil {
+		return err
+	}
+	return errors.Join(staged.Install(), staged.Close())
+}
+
 // asides returns the databases that were put aside.
 func (n *Node) asides() []string {
 	names, _ := n.world.FS.List(n.config.DataDir) // it was readable a moment ago, and is asked again
@@ -229,7 +302,8 @@ func (n *Node) removeAside() bool {
 		return false
 	}
 	if slices.ContainsFunc(n.host.Replicas(), func(r *raftnode.Replica) bool {
-		return r.ID().Shard != kv.MetaShard && r.Machine().Applied().Index == 0
+		// A founding member begins with a state, but cannot run on it if its log was truncated.
+		return r.ID().Shard != kv.MetaShard && (r.Machine().Applied().Index == 0 || r.Status().Role == kv.RoleStopped)
 	}) || n.db.Flush() != nil {
 		return true
 	}

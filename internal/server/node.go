@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/internal/shards"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement"
@@ -52,6 +53,8 @@ type World struct {
 	BeforeLogWrite func()
 	// LogSegmentBytes is the size of the log's segments; 0 = one that suits the disk.
 	LogSegmentBytes int64
+	// ReadPause waits before a failed read is repeated; nil = time.Sleep.
+	ReadPause func(time.Duration)
 }
 
 // Node is one running node without its HTTP server.
@@ -89,6 +92,10 @@ const lockFile = "LOCK"
 // Open starts a node. It does not wait until the node has joined a cluster (see Joined). On
 // error it leaves nothing running.
 func Open(ctx context.Context, config Config, world World) (*Node, error) {
+	disk := reread.New(world.FS, world.ReadPause)
+	disk.Insist(startPatience)
+	defer disk.Insist(0)
+	world.FS = disk
 	n := &Node{
 		config: config, world: world, log: world.Logger, fatal: make(chan error, 1),
 	}
@@ -241,6 +248,7 @@ func (n *Node) openStorage() error {
 	}
 	n.machine = meta.NewMachine()
 	n.shards = shards.New(shards.Options{Self: n.identity.Node(), Logs: n.logs, Map: meta.NewMap(n.machine), Now: n.world.Now, Logger: n.log})
+	asides := n.asides()
 	n.db, err = n.openStore(store.Options{
 		Dir:           fs.PathJoin(dir, "store"),
 		FS:            fs,
@@ -255,6 +263,7 @@ func (n *Node) openStorage() error {
 	if err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
+	n.recoverAsides(fs, asides)
 	if err := n.shards.UseStore(n.db); err != nil {
 		return err
 	}

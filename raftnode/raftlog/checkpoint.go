@@ -93,7 +93,7 @@ func (s *Shared) checkpoint(l *segments, first uint64) error {
 	err := setNumbers(b, tagSegments, first, l.salt)
 	for _, m := range moves {
 		if err == nil {
-			err = l.addMove(b, m)
+			err = s.addMove(b, l, m)
 		}
 	}
 	if err == nil {
@@ -136,8 +136,8 @@ func (l *segments) plan(first uint64) (moves []move, retires bool) {
 	return moves, l.files[0].number < first
 }
 
-// addMove copies entries as they are. A damaged one stays damaged, and reading it reports that.
-func (l *segments) addMove(b *pebble.Batch, m move) error {
+// addMove copies entries. One that cannot be salvaged stays damaged, and reading it reports that.
+func (s *Shared) addMove(b *pebble.Batch, l *segments, m move) error {
 	id := m.replica
 	from, to := id.span(tagLog)
 	if m.tabled.empty() {
@@ -145,11 +145,11 @@ func (l *segments) addMove(b *pebble.Batch, m move) error {
 	}
 	err := errors.Join(b.DeleteRange(from, id.logKey(m.tabled.first), nil), b.DeleteRange(kv.PrefixEnd(id.logKey(m.tabled.last)), to, nil))
 	for i := 0; i < len(m.places) && err == nil; i++ {
+		index := m.tabled.last - uint64(len(m.places)-1-i)
 		data, readErr := l.read(m.places[i])
-		if readErr != nil && kv.CodeOf(readErr) != kv.CodeCorrupt {
-			return readErr
+		if data, err = s.salvageEntry(id, index, data, readErr); err == nil {
+			err = b.Set(id.logKey(index), data, nil)
 		}
-		err = b.Set(id.logKey(m.tabled.last-uint64(len(m.places)-1-i)), data, nil)
 	}
 	return err
 }

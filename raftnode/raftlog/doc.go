@@ -23,8 +23,8 @@
 //	L6. A tombstoned server id is never accepted again
 //	    (protocols.md rule 1: server ids are used once).
 //
-// Locks, in the order in which they may be taken: recordSet.writing, Shared.stores,
+// Locks, in the order in which they may be taken: Shared.renewing, recordSet.writing, Shared.stores,
 // Shared.life; recordSet.writing, ledger.writing, ledger.mu or recordSet.mu or entryCache.mu or
-// Shared.life. segments.mu and fence.mu come last. The turns (…writing) are held during syncs,
-// the mutexes only briefly.
+// Shared.life. tableRepair.swapping, segments.mu and fence.mu come last. The turns are held during
+// syncs, the mutexes only briefly.
 package raftlog

@@ -192,6 +192,16 @@ func (f *fencedFile) WriteAt(p []byte, offset int64) (int, error) {
 	return f.write(p, func() (int, error) { return f.File.WriteAt(p, offset) })
 }
 
+// Stat describes the file. Pebble wants the size of a reused write-ahead log only for an event, but
+// panics after an error. So that log then counts as empty.
+func (f *fencedFile) Stat() (vfs.FileInfo, error) {
+	info, err := f.File.Stat()
+	if err != nil && f.role.wal {
+		return vfs.NewMemFile(nil).Stat()
+	}
+	return info, err
+}
+
 // Preallocate reserves space. On a full disk this may be the first operation to fail.
 func (f *fencedFile) Preallocate(offset, length int64) error {
 	return f.fence.change("extend "+f.name, f.role.vital, func() error { return f.File.Preallocate(offset, length) })

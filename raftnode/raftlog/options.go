@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -77,8 +78,9 @@ func (o Options) withDefaults() Options {
 
 // pebbleOptions tunes Pebble for logs: entries are written once, read back rarely (the entry cache
 // has the tail), and deleted by range from the front. So tables stay in level 0, where each is a
-// layer, until most of their entries are deleted and Reclaim copies the rest.
-func (o Options) pebbleOptions(fs vfs.FS, f *fence) *pebble.Options {
+// layer, until most of their entries are deleted and Reclaim copies the rest. damaged is called when
+// Pebble has met a bad block.
+func (o Options) pebbleOptions(fs vfs.FS, f *fence, damaged func()) *pebble.Options {
 	p := &pebble.Options{
 		FS:     fencedFS{FS: fs, fence: f},
 		Logger: &bridge{logger: o.Logger, fence: f},
@@ -88,8 +90,8 @@ func (o Options) pebbleOptions(fs vfs.FS, f *fence) *pebble.Options {
 		MemTableSize:                uint64(o.MemTableBytes),
 		MemTableStopWritesThreshold: memTablesMax,
 		CacheSize:                   o.BlockCacheBytes,
-		L0CompactionThreshold:       96, // Pebble compacts at half as many layers
-		L0StopWritesThreshold:       192,
+		L0CompactionThreshold:       96,            // Pebble compacts at half as many layers
+		L0StopWritesThreshold:       math.MaxInt32, // compactions that fail at a bad block must not stop votes
 		LBaseMaxBytes:               256 << 20,
 		MaxOpenFiles:                256,
 	}
@@ -100,7 +102,9 @@ func (o Options) pebbleOptions(fs vfs.FS, f *fence) *pebble.Options {
 	logger := o.Logger
 	p.EventListener = &pebble.EventListener{
 		BackgroundError: func(err error) {
-			if f.workFailed() {
+			if pebblepace.Unreadable(err) {
+				damaged()
+			} else if f.workFailed() {
 				logger.Error("raft log: a flush or compaction failed; retrying until it succeeds", "err", err.Error()) // without its stack trace
 			}
 		},
@@ -108,13 +112,17 @@ func (o Options) pebbleOptions(fs vfs.FS, f *fence) *pebble.Options {
 		CompactionEnd: func(pebble.CompactionInfo) { f.workEnded() },
 		// The default is Fatalf. Here only the read of the bad block fails, and shards with
 		// good blocks continue.
-		DataCorruption: func(info pebble.DataCorruptionInfo) { logger.Error("raft log: corruption", "info", info.String()) },
+		DataCorruption: func(info pebble.DataCorruptionInfo) {
+			logger.Error("raft log: corruption", "info", info.String())
+			damaged()
+		},
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 			logger.Warn("raft log: writes wait for the disk", "reason", info.Reason)
 		},
 		WriteStallEnd: func() { logger.Warn("raft log: writes continue") },
 	}
 	pebblepace.Apply(p)
+	p.EnsureDefaults()
 	return p
 }
 

@@ -10,7 +10,8 @@ import (
 const reclaimBytesMin = 1 << 20
 
 // Reclaim frees the disk space of deleted entries, if they take more than the others. liveBytes is
-// the caller's figure of those. Reclaim copies them, and needs that much free space.
+// the caller's figure of those. Reclaim copies them, and needs that much free space. It also replaces
+// the segments and tables in which a read has met damage.
 //
 // Pebble would not do this in time: it leaves a table in level 0 until there are many, however
 // much of it is deleted.
@@ -23,7 +24,7 @@ func (s *Shared) Reclaim(ctx context.Context, liveBytes int64) error {
 		return nil
 	}
 	if l := s.segments.Load(); l != nil {
-		inSegments, err := s.retire(ctx, l)
+		inSegments, err := s.renew(ctx, l)
 		if err != nil {
 			return kv.Errorf(codeOf(err), kv.OutcomeNone, "raft log: checkpoint: %w", err)
 		}
@@ -41,7 +42,7 @@ func (s *Shared) Reclaim(ctx context.Context, liveBytes int64) error {
 	return nil
 }
 
-// workFails reports whether the last flush or compaction failed.
+// workFails reports whether the last flush or compaction failed, and not because of damage.
 func (f *fence) workFails() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -5,11 +5,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -59,7 +61,10 @@ func (s *Shared) newSegments(salt uint64) *segments {
 
 // listSegments returns the segments in a directory, in ascending order.
 func listSegments(fs vfs.FS, dir string) (files []segmentFile, err error) {
-	names, _ := fs.List(dir) // there is no directory yet, or Pebble will report the error
+	names, err := listDir(fs, dir)
+	if err != nil {
+		return nil, err
+	}
 	slices.Sort(names)
 	for _, name := range names {
 		var number uint64
@@ -73,6 +78,15 @@ func listSegments(fs vfs.FS, dir string) (files []segmentFile, err error) {
 		files = append(files, segmentFile{number: number, bytes: info.Size()})
 	}
 	return files, nil
+}
+
+// listDir lists a directory that may not exist yet.
+func listDir(fs vfs.FS, dir string) ([]string, error) {
+	names, err := fs.List(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	return names, err
 }
 
 // hasContent reports whether any of the segments was written to.
@@ -139,13 +153,16 @@ func (l *segments) corrupt(number uint64, format string, args ...any) error {
 // a crash, and any later header proves damage. Damaged entries in a synced frame are reported when
 // they are read. This cannot detect damage to the last frame, or a newest segment that was cut short.
 func (l *segments) replay(file segmentFile) error {
-	data, err := l.read(place{segment: file.number, size: uint32(file.bytes)})
-	if err != nil {
-		return err
-	}
 	end, closed, err := l.closedAt(file.number)
 	if err != nil {
 		return err
+	}
+	if closed {
+		file.bytes = min(file.bytes, int64(end))
+	}
+	data, readErr := l.readStart(file)
+	if readErr != nil && (closed || !reread.MayPass(readErr)) {
+		return readErr
 	}
 	stamp, at, last, newest := l.salt+file.number, 0, 0, l.files[len(l.files)-1].number
 	if file.number < newest {
@@ -171,6 +188,13 @@ func (l *segments) replay(file segmentFile) error {
 		}
 		return nil
 	}
+	if readErr != nil {
+		// The bad block is in the unused tail, unless it may hide a frame.
+		if _, begun := readHeader(data[at:], stamp); begun || len(data) < at+frameHeaderBytes {
+			return readErr
+		}
+		l.damaged = file.number
+	}
 	switch later := findHeader(data[min(at+1, len(data)):], stamp); {
 	case later >= 0:
 		return l.corrupt(file.number, "it can be read up to byte %d, but the frame at byte %d proves that more was synced", at, at+1+later)
@@ -180,6 +204,24 @@ func (l *segments) replay(file segmentFile) error {
 		return nil
 	}
 	return l.rewrite(data[last:at], last)
+}
+
+// readStart reads a segment. After an error it returns the longest start that can be read.
+func (l *segments) readStart(file segmentFile) ([]byte, error) {
+	data, err := l.read(place{segment: file.number, size: uint32(file.bytes)})
+	if !reread.MayPass(err) {
+		return data, err
+	}
+	data = data[:0]
+	for step := file.bytes; step > 0; {
+		more, err := l.read(place{segment: file.number, offset: uint32(len(data)), size: uint32(min(step, file.bytes-int64(len(data))))})
+		if err != nil {
+			step /= 2
+		} else if data = append(data, more...); int64(len(data)) == file.bytes {
+			return data, nil
+		}
+	}
+	return data, err
 }
 
 // closedAt returns where a segment ends, as the next one records it.

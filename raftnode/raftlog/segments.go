@@ -58,6 +58,7 @@ type segments struct {
 type segmentFile struct {
 	number  uint64
 	bytes   int64     // of the file, which may be longer than its frames
+	used    uint32    // where its synced frames end
 	retired time.Time // of a spare
 }
 
@@ -65,6 +66,7 @@ type segmentFile struct {
 type writer struct {
 	operation
 	fresh bool          // it needs a new segment
+	alone func() error  // runs instead of an operation, while nothing is written
 	wake  chan struct{} // closed when it is done, or first in the queue
 	done  bool
 	err   error
@@ -90,7 +92,7 @@ func (l *segments) write(w *writer) error {
 	runtime.Gosched() // shards that are about to write then share the sync
 	l.mu.Lock()
 	n, size := 1, w.bytes()
-	for ; n < len(l.queue) && !l.queue[n].fresh; n++ {
+	for ; n < len(l.queue) && !l.queue[n].fresh && w.alone == nil && l.queue[n].alone == nil; n++ {
 		if size += l.queue[n].bytes(); size > frameBytesMax {
 			break
 		}
@@ -98,8 +100,10 @@ func (l *segments) write(w *writer) error {
 	group := l.queue[:n]
 	l.mu.Unlock()
 
-	err := l.writeFrame(group)
-	if err != nil {
+	var err error
+	if w.alone != nil {
+		err = w.alone()
+	} else if err = l.writeFrame(group); err != nil {
 		l.fence.trip(err)
 	}
 
@@ -142,10 +146,6 @@ func (l *segments) writeFrame(group []*writer) error {
 	if err = errors.Join(err, l.fence.err()); err != nil { // the fence hides failures
 		return err
 	}
-	l.mu.Lock()
-	newest := &l.files[len(l.files)-1]
-	newest.bytes = max(newest.bytes, int64(l.end)+int64(len(data)))
-	l.mu.Unlock()
 	return l.applyFrame(directory, len(data))
 }
 
@@ -189,6 +189,10 @@ func (l *segments) rotate() (err error) {
 func (l *segments) applyFrame(directory []byte, bytes int) error {
 	at := place{segment: l.number, offset: l.end + frameHeaderBytes}
 	l.end += uint32(bytes)
+	l.mu.Lock()
+	file := &l.files[l.number-l.files[0].number]
+	file.used, file.bytes = l.end, max(file.bytes, int64(l.end))
+	l.mu.Unlock()
 	return eachOperation(directory, func(o *operation) error {
 		if o.batch != nil {
 			return l.applyBatch(o)
@@ -234,11 +238,14 @@ func (l *segments) applyBatch(o *operation) error {
 
 // setNumbers adds a key of one tag to a batch.
 func setNumbers(b *pebble.Batch, tag byte, numbers ...uint64) error {
-	var payload []byte
+	return b.Set([]byte{tag}, sealValue([]byte{tag}, encodeNumbers(numbers...)), nil)
+}
+
+func encodeNumbers(numbers ...uint64) (payload []byte) {
 	for _, n := range numbers {
 		payload = binary.BigEndian.AppendUint64(payload, n)
 	}
-	return b.Set([]byte{tag}, sealValue([]byte{tag}, payload), nil)
+	return payload
 }
 
 // find returns the place of an entry, false if Pebble has it or it does not exist.

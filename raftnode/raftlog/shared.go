@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/planted"
 )
@@ -34,6 +35,10 @@ type Shared struct {
 	segments atomic.Pointer[segments] // nil with layoutTables
 
 	records recordSet
+	tables  tableRepair
+
+	renewing turn     // held by renew
+	patience patience // guarded by renewing
 
 	stores struct {
 		sync.Mutex
@@ -52,7 +57,7 @@ type Shared struct {
 
 // OpenShared opens the store in a directory, and creates it if it does not exist.
 func OpenShared(fs vfs.FS, dir string, opts Options) (*Shared, error) {
-	opts = opts.withDefaults()
+	opts, fs = opts.withDefaults(), reread.Wrap(fs)
 	s := &Shared{opts: opts, fs: fs, dir: dir, fence: newFence(opts.OnSync), cache: newEntryCache(opts.EntryCacheBytes)}
 	s.stores.open = map[replica]*Store{}
 	var tails walTails
@@ -72,12 +77,14 @@ func OpenShared(fs vfs.FS, dir string, opts Options) (*Shared, error) {
 		s.fence.close()
 		return nil, errors.Join(err, db.Close())
 	}
+	s.removeSalvaged()
 	s.watcher.Go(s.watch)
 	return s, nil
 }
 
 func (s *Shared) openPebble(fs vfs.FS, dir string) (*pebble.DB, error) {
-	db, err := pebble.Open(dir, s.opts.pebbleOptions(fs, s.fence))
+	s.tables.opts = s.opts.pebbleOptions(fs, s.fence, func() { s.tables.damaged.Store(true) })
+	db, err := pebble.Open(dir, s.tables.opts)
 	if cause := s.fence.err(); cause != nil {
 		s.fence.close()
 		if err == nil {
@@ -279,6 +286,11 @@ func (s *Shared) finish(err error) error {
 // get returns the value of a key, nil if it does not exist.
 func (s *Shared) get(key []byte) ([]byte, error) {
 	value, closer, err := s.db.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		s.tables.swapping.Lock()
+		value, closer, err = s.db.Get(key)
+		s.tables.swapping.Unlock()
+	}
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, nil
 	}

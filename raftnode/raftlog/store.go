@@ -76,18 +76,11 @@ func (s *Store) loadLog(index uint64, log *raft.Log) (bool, error) {
 			return true, err
 		}
 	}
-	value, closer, err := s.shared.db.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return false, nil
+	value, err := s.shared.get(key)
+	if err != nil || value == nil {
+		return false, err
 	}
-	if err != nil {
-		return false, s.shared.failRead(key, err)
-	}
-	err = decodeEntry(key, value, index, log)
-	if closeErr := closer.Close(); err == nil && closeErr != nil {
-		err = s.shared.failRead(key, closeErr)
-	}
-	return true, err
+	return true, decodeEntry(key, value, index, log)
 }
 
 // loadFromSegment reports false if the entry is in no segment.

@@ -139,9 +139,9 @@ type walTails struct {
 // kv.CodeCorrupt.
 func checkWALs(fs vfs.FS, dir string) (walTails, error) {
 	tails := walTails{next: map[string]leftover{}}
-	names, err := fs.List(dir)
+	names, err := listDir(fs, dir)
 	if err != nil {
-		return tails, nil // there is no directory yet, or Pebble will report the error
+		return tails, err
 	}
 	for _, name := range names {
 		digits, ok := strings.CutSuffix(name, ".log")

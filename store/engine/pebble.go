@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/quorate-db/quorate/internal/pebblepace"
+	"github.com/quorate-db/quorate/internal/reread"
 )
 
 // formatVersion is pinned so that a newer library does not silently write what
@@ -62,6 +64,7 @@ type pebbleEngine struct {
 	failures   atomic.Int64
 	recent     recentWrites
 	pace       *pace
+	backlog    backlog
 	suspects   suspects
 
 	// One flush is requested at a time, and the callers that wait meanwhile share the next.
@@ -76,6 +79,7 @@ func OpenPebble(o Options) (Engine, error) {
 	if o.FS == nil || o.Dir == "" || o.StagingDir == "" || o.Logger == nil {
 		return nil, errors.New("engine: FS, Dir, StagingDir and Logger must be set")
 	}
+	o.FS = reread.Wrap(o.FS)
 	if err := emptyDir(o.FS, o.StagingDir); err != nil {
 		return nil, fmt.Errorf("engine: staging directory: %w", err)
 	}
@@ -89,6 +93,7 @@ func OpenPebble(o Options) (Engine, error) {
 		return nil, fmt.Errorf("engine: open %s: %w", o.Dir, markOpen(err))
 	}
 	e.db = db
+	e.backlog.layers.Add(e.layers())
 	return e, nil
 }
 
@@ -103,14 +108,14 @@ func orDefault[T int64 | uint64](v, def T) T {
 func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Options {
 	log := &logBridge{log: o.Logger.With("part", "engine"), onFatal: o.OnFatal}
 	opts := &pebble.Options{
-		FS:                          pacedFS{bufferedFS{orderedFS{o.FS}}, e.pace},
+		FS:                          pacedFS{bufferedFS{orderedFS{watchedFS{o.FS, &e.suspects}}}, e.pace},
 		Cache:                       cache,
 		DisableWAL:                  true, // the Raft log is the write-ahead log
 		FormatMajorVersion:          formatVersion,
 		MemTableSize:                orDefault(o.MemtableBytes, memtableBytesDefault),
 		MemTableStopWritesThreshold: memtablesMax,
 		L0CompactionThreshold:       l0Compacted,
-		L0StopWritesThreshold:       l0Max,
+		L0StopWritesThreshold:       math.MaxInt32, // see backlog
 		MaxOpenFiles:                openFilesMax,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 2 },
 		Logger:                      log,
@@ -131,35 +136,46 @@ func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Opt
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(bloomBitsPerKey)
 		opts.Levels[i].FilterType = pebble.TableFilter
 	}
-	opts.EventListener = &pebble.EventListener{
-		BackgroundError: func(err error) {
-			e.failures.Add(1)
-			e.pace.fail(err)
-			e.suspects.failed(err)
-		},
-		FlushEnd:      func(info pebble.FlushInfo) { e.pace.flushEnded(info.Err) },
-		CompactionEnd: func(info pebble.CompactionInfo) { e.pace.compactionEnded(info.Err) },
-		// Pebble's own default ends the process; a read that meets corruption
-		// returns an error, and Damaged finds out which keys it concerns.
-		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			if e.suspects.add(info.Path) {
-				log.log.Error("corruption found", "file", info.Path, "error", info.Details.Error()) // without its stack trace
-			}
-		},
-		DiskSlow: func(info pebble.DiskSlowInfo) {
-			log.log.Warn("disk is slow", "file", info.Path, "duration", info.Duration)
-		},
-		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
-			log.log.Warn("writes stall", "reason", info.Reason)
-		},
-		WriteStallEnd: func() { log.log.Info("writes continue") },
-	}
+	opts.EventListener = e.listener(log.log)
 	pebblepace.Apply(opts)
 	opts.EnsureDefaults()
 	if u, err := o.FS.GetDiskUsage(o.StagingDir); err == nil { // a file system in memory has no size
 		fitDisk(opts, int64(u.TotalBytes))
 	}
 	return opts
+}
+
+func (e *pebbleEngine) listener(log *slog.Logger) *pebble.EventListener {
+	return &pebble.EventListener{
+		BackgroundError: func(err error) {
+			e.failures.Add(1)
+			e.pace.fail(err)
+			e.suspects.failed(err)
+		},
+		FlushEnd: func(info pebble.FlushInfo) {
+			e.pace.flushEnded(info.Err)
+			e.backlog.layers.Add(1)
+		},
+		TableIngested: func(pebble.TableIngestInfo) { e.backlog.layers.Add(1) },
+		CompactionEnd: func(info pebble.CompactionInfo) {
+			e.pace.compactionEnded(info.Err)
+			e.backlog.compactionEnded(info.Err)
+		},
+		// Pebble's own default ends the process; a read that meets corruption
+		// returns an error, and Damaged finds out which keys it concerns.
+		DataCorruption: func(info pebble.DataCorruptionInfo) {
+			if e.suspects.add(info.Path) {
+				log.Error("corruption found", "file", info.Path, "error", info.Details.Error()) // without its stack trace
+			}
+		},
+		DiskSlow: func(info pebble.DiskSlowInfo) {
+			log.Warn("disk is slow", "file", info.Path, "duration", info.Duration)
+		},
+		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
+			log.Warn("writes stall", "reason", info.Reason)
+		},
+		WriteStallEnd: func() { log.Info("writes continue") },
+	}
 }
 
 // mark wraps errors that mean damaged data with ErrCorrupt.
@@ -329,6 +345,7 @@ func (b *pebbleBatch) Commit() error {
 	if b.err != nil {
 		return b.err
 	}
+	b.e.awaitCompactions()
 	records, bytes := int(b.b.Count()), b.b.Len()
 	if err := b.b.Commit(pebble.NoSync); err != nil {
 		return mark(err)

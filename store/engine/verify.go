@@ -10,11 +10,15 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-db/quorate/internal/pebblecheck"
 	"github.com/quorate-db/quorate/internal/pebblepace"
+	"github.com/quorate-db/quorate/internal/reread"
 )
 
 // Verifier is an Engine that can find damage in its files, and get rid of it. The engine of
@@ -53,7 +57,10 @@ func (b brief) Unwrap() error { return b.error }
 // CheckManifest returns ErrCorrupt if a directory of Pebble's has tables, but no marker that names their
 // list. Pebble would create an empty database there, and remove them.
 func CheckManifest(fsys FS, dir string) error {
-	names, _ := fsys.List(dir) // Pebble reports a directory that cannot be read
+	names, err := fsys.List(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
 	if slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".sst") }) &&
 		!slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, markerPrefix+"manifest.") }) {
 		return fmt.Errorf("%w: %s has tables, but no marker of its manifest", ErrCorrupt, dir)
@@ -61,14 +68,53 @@ func CheckManifest(fsys FS, dir string) error {
 	return nil
 }
 
-// suspects are the files in which something failed its checksum.
+// rereadEvery is how often tables are read again in which the disk has returned an error.
+const rereadEvery = 5 * time.Second
+
+// suspects are the files in which something failed its checksum, or could not be read.
 type suspects struct {
 	mu    sync.Mutex
 	files map[string]bool
-	// all: a compaction could not read a file, and Pebble does not say which.
+	// all: a compaction has met a wrong checksum, and Pebble does not say in which file.
 	all bool
 	// located has the result of looking at a table of a suspect file; nil if its part is whole.
 	located map[pebble.TableNum]*Damage
+	reread  time.Time // when read errors were last forgotten
+}
+
+// watchedFS makes a table a suspect if the disk cannot read it. Pebble reports only wrong checksums.
+type watchedFS struct {
+	FS
+	suspects *suspects
+}
+
+func (w watchedFS) note(name string, err error) {
+	if err != nil && reread.MayPass(err) && holdsData(name) {
+		w.suspects.add(name)
+	}
+}
+
+func (w watchedFS) Open(name string, opts ...vfs.OpenOption) (File, error) {
+	f, err := w.FS.Open(name, opts...)
+	if w.note(name, err); err != nil {
+		return nil, err
+	}
+	return watchedFile{f, w, name}, nil
+}
+
+// Unwrap implements vfs.FS.
+func (w watchedFS) Unwrap() FS { return w.FS }
+
+type watchedFile struct {
+	File
+	fs   watchedFS
+	name string
+}
+
+func (f watchedFile) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(p, offset)
+	f.fs.note(f.name, err)
+	return n, err
 }
 
 // add reports whether the file is a new suspect.
@@ -88,17 +134,16 @@ func (s *suspects) add(path string) bool {
 func (s *suspects) failed(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.all = s.all || pebblepace.Unreadable(err) && len(s.files) == 0
+	known := len(s.files) > 0 && len(s.located) == 0 // they are about to be looked at
+	for _, d := range s.located {
+		known = known || d != nil
+	}
+	s.all = s.all || pebblepace.Unreadable(err) && !reread.MayPass(err) && !known
 }
 
 // tables returns the tables by the path of their file. A file has several after an Excise.
 func (e *pebbleEngine) tables() (map[string][]pebble.SSTableInfo, error) {
-	levels, err := e.db.SSTables()
-	byFile := map[string][]pebble.SSTableInfo{}
-	for _, t := range slices.Concat(levels...) {
-		path := e.opts.FS.PathJoin(e.dir, t.BackingSSTNum.String()+".sst")
-		byFile[path] = append(byFile[path], t)
-	}
+	byFile, err := pebblecheck.Tables(e.db, e.opts.FS, e.dir)
 	return byFile, mark(err)
 }
 
@@ -122,36 +167,13 @@ func (e *pebbleEngine) Verify(pace func(bytes int) error) error {
 	return nil
 }
 
-// pacedFile is a file whose reads wait for their turn.
-type pacedFile struct {
-	File
-	pace func(bytes int) error
-}
-
-func (f pacedFile) ReadAt(p []byte, off int64) (int, error) {
-	if err := f.pace(len(p)); err != nil {
-		return 0, err
-	}
-	return f.File.ReadAt(p, off)
-}
-
 // readTable opens a table without the cache. A missing file is damage.
 func (e *pebbleEngine) readTable(path string, pace func(bytes int) error, read func(*sstable.Reader) error) error {
-	f, err := e.opts.FS.Open(path)
+	err := pebblecheck.ReadTable(e.opts, path, pace, read)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
-	} else if err != nil {
-		return mark(err)
 	}
-	source, err := sstable.NewSimpleReadable(pacedFile{f, pace})
-	if err != nil {
-		return errors.Join(mark(err), f.Close())
-	}
-	r, err := sstable.NewReader(context.Background(), source, e.opts.MakeReaderOptions())
-	if err != nil {
-		return errors.Join(mark(err), source.Close())
-	}
-	return errors.Join(mark(read(r)), r.Close())
+	return mark(err)
 }
 
 func unpaced(int) error { return nil }
@@ -168,6 +190,10 @@ func (e *pebbleEngine) Damaged() ([]Damage, error) {
 		}
 	}
 	s.mu.Lock()
+	if time.Since(s.reread) >= rereadEvery {
+		s.reread = time.Now()
+		maps.DeleteFunc(s.located, func(_ pebble.TableNum, d *Damage) bool { return d != nil && reread.MayPass(d.Err) })
+	}
 	files, known := maps.Clone(s.files), maps.Clone(s.located)
 	s.mu.Unlock()
 	if len(files) == 0 {

@@ -21,6 +21,9 @@ func founding(c Config) kv.ClusterConfig {
 	out := kv.DefaultClusterConfig()
 	out.DeadGrace, out.SplitBytes, out.SplitLoad, out.MergeBytes = kv.Duration(time.Hour), 0, 0, 0
 	out.History = kv.Duration(20 * time.Second)
+	if c.Nodes == 1 {
+		out.ReplicationFactor = 1
+	}
 	if c.ChangeEvery > 0 {
 		out.DeadGrace = kv.Duration(deadGrace)
 	}

@@ -50,8 +50,8 @@ var raftLogFiles faultfs.Match = func(op faultfs.Op) bool {
 
 // fs returns the file system for a process. The freezer is innermost: an operation that the
 // other layers hold back has not begun.
-func (d *disk) fs() vfs.FS {
-	return sized{faultfs.Wrap(d.mem, faultfs.Chain(d.errors, d.room, &d.freeze)), d}
+func (d *disk) fs(reads *readErrors) vfs.FS {
+	return sized{faultfs.Wrap(d.mem, faultfs.Chain(reads, d.errors, d.room, &d.freeze)), d}
 }
 
 // sized is a file system in memory that reports a size.

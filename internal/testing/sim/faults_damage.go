@@ -20,6 +20,7 @@ const engineDir = "/var/data/store/engine"
 type damage struct {
 	spoiled   atomic.Bool // it has had one
 	unchecked atomic.Bool // a nemesis has caused one, and no check has found the data whole since
+	reads     *readErrors
 }
 
 // Spoil overwrites some bytes of the largest table of a node's database, at a fraction of its length.

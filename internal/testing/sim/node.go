@@ -66,6 +66,7 @@ type clockError struct {
 func newNode(c *Cluster, index int) *Node {
 	n := &Node{c: c, index: index, name: fmt.Sprintf("n%d", index+1), rng: c.rng(uint64(1000 + index)), changing: make(chan struct{}, 1)}
 	n.address = n.name + ":7101"
+	n.reads = newReadErrors(c.rng(uint64(2000 + index)))
 	n.disk = n.newDisk(vfs.NewCrashableMem())
 	return n
 }
@@ -120,8 +121,9 @@ func (n *Node) Start() error {
 		return nil
 	}
 	run, err := server.Open(context.Background(), n.config(), server.World{
-		FS:             d.fs(),
+		FS:             d.fs(n.reads),
 		BeforeLogWrite: d.logWrite,
+		ReadPause:      func(time.Duration) {}, // see syncLag
 		Mesh:           n.mesh,
 		Now:            func() time.Time { return time.Now().Add(time.Duration(n.skew.Load() + n.jump.Load())) },
 		Monotonic:      func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
