@@ -55,6 +55,7 @@ var routeCases = []routeCase{
 	{"view", "GET", "/v1/cluster", "/v1/cluster", ""}, {"view", "HEAD", "/v1/cluster", "/v1/cluster", ""},
 	{"view", "GET", "/v1/nodes", "/v1/nodes", ""}, {"view", "HEAD", "/v1/nodes", "/v1/nodes", ""},
 	{"view", "GET", "/v1/nodes/{id}", "/v1/nodes/one", ""}, {"view", "HEAD", "/v1/nodes/{id}", "/v1/nodes/one", ""},
+	{"view", "GET", "/v1/nodes/{id}/ok-to-stop", "/v1/nodes/one/ok-to-stop", ""}, {"view", "HEAD", "/v1/nodes/{id}/ok-to-stop", "/v1/nodes/one/ok-to-stop", ""},
 	{"admin", "DELETE", "/v1/nodes/{id}", "/v1/nodes/two", ""},
 	{"admin", "POST", "/v1/nodes/{id}/drain", "/v1/nodes/two/drain", ""},
 	{"admin", "POST", "/v1/nodes/{id}/undrain", "/v1/nodes/two/undrain", ""},

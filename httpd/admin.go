@@ -74,6 +74,9 @@ func (x *exchange) node(word string) (*kv.NodeInfo, error) {
 			return &nodes[i], nil
 		}
 	}
+	if len(nodes) == 0 { // after a start without a majority
+		return nil, x.refused(kv.CodeUnavailable, "this node does not know the nodes of its cluster yet")
+	}
 	return nil, x.refused(kv.CodeNotFound, "no node has the id or the name "+strconv.Quote(word))
 }
 
@@ -149,6 +152,29 @@ func (s *Server) drainNode(on bool) func(*exchange) error {
 			Draining bool   `json:"draining"`
 		}{n.ID.String(), n.Name, on})
 	}
+}
+
+// getOKToStop serves GET /v1/nodes/{id}/ok-to-stop. The answer "no" is an error, so that a script that
+// reads only the status cannot miss it.
+func (s *Server) getOKToStop(x *exchange) error {
+	if err := x.plain(); err != nil {
+		return err
+	}
+	if s.member.OKToStop == nil {
+		return refusal(codeNoRoute, "this node cannot tell whether stopping a node is safe")
+	}
+	n, err := x.pathNode()
+	if err != nil {
+		return err
+	}
+	if err := s.member.OKToStop(x.ctx(), n.ID); err != nil {
+		return err
+	}
+	return x.reply(struct {
+		Node string `json:"node"`
+		Name string `json:"name"`
+		Safe bool   `json:"safe"`
+	}{n.ID.String(), n.Name, true})
 }
 
 // removeNode serves DELETE /v1/nodes/{id}.

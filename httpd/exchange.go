@@ -74,6 +74,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x.w, x.r, x.method = w, r, r.Method
 	defer s.finish(x, started)
 	w.Header()["Cross-Origin-Resource-Policy"] = headerSameOrigin
+	if id := s.clusterHeader(); id != nil {
+		w.Header()[headerCluster] = id
+	}
 	// mux only finds the route. Its own ServeHTTP would copy the request twice to
 	// hang route and variables on its context.
 	if s.mux.Match(r, &x.match) {

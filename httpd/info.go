@@ -63,9 +63,6 @@ func (s *Server) getNodes(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	if id := s.clusterID(); id != "" {
-		x.w.Header()[headerCluster] = []string{id}
-	}
 	return x.reply(api.Nodes{Nodes: api.List(nodes, s.nodeOf)})
 }
 
@@ -131,15 +128,6 @@ func (s *Server) getLive(x *exchange) error {
 	}
 	x.replyJSON([]byte(`{"live":true}`))
 	return nil
-}
-
-// clusterID returns the id of this node's cluster, "" if it is not known.
-func (s *Server) clusterID() string {
-	if s.opts.Origin == nil {
-		return ""
-	}
-	id, _ := s.opts.Origin()
-	return id
 }
 
 // getReady reports whether this node should receive requests, which is false as soon as it begins

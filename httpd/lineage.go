@@ -6,10 +6,56 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// headerCluster names a cluster: in the response to a watch the one that answers, in the request the
+// headerCluster names a cluster: in a response the one that answers, in the request for a watch the
 // one that the cursor is from. It is a header because nodes of earlier releases refuse parameters that
 // they do not know, and a client moves between old and new nodes during an upgrade.
 const headerCluster = "Quorate-Cluster"
+
+// headerExpectCluster names the only cluster that may serve a request.
+const headerExpectCluster = "Quorate-Expect-Cluster"
+
+// clusterID returns the id of this node's cluster, "" if it is not known.
+func (s *Server) clusterID() (id string) {
+	if s.member.ClusterID != nil {
+		return s.member.ClusterID()
+	}
+	if s.opts.Origin != nil {
+		id, _ = s.opts.Origin()
+	}
+	return id
+}
+
+// clusterHeader returns clusterID as a header value that responses share, nil if it is not known.
+func (s *Server) clusterHeader() []string {
+	id := s.clusterID()
+	if id == "" {
+		return nil
+	}
+	value := s.cluster.Load()
+	if value == nil || (*value)[0] != id {
+		value = &[]string{id}
+		s.cluster.Store(value)
+	}
+	return *value
+}
+
+// checkCluster refuses a request that is meant for another cluster. It comes before the token, which
+// another cluster would only call unknown.
+func (x *exchange) checkCluster() error {
+	want, given, err := x.header(headerExpectCluster)
+	if !given {
+		return err
+	}
+	switch own := x.s.clusterID(); {
+	case want == "":
+		return invalid(headerExpectCluster + ": want the id that " + headerCluster + " had in a response")
+	case own == "":
+		return refusal(kv.CodeUnavailable, "this node is not in a cluster yet")
+	case own != want:
+		return refusal(kv.CodeWrongCluster, "the request is for cluster "+quoted([]byte(want))+", but this node belongs to "+strconv.Quote(own))
+	}
+	return nil
+}
 
 // issuedFromMs (in 1973) is below the time of every version that a cluster has issued. Clients pass
 // smaller versions, such as 1, to ask for all changes that are kept.
@@ -51,14 +97,12 @@ func (x *exchange) claimedCluster() (string, error) {
 	return header, nil
 }
 
-// checkCursor names the cluster in the response. It returns kv.CodeCursorExpired if the watch is to
-// continue from a version of another cluster.
+// checkCursor returns kv.CodeCursorExpired if the watch is to continue from a version of another cluster.
 func (x *exchange) checkCursor(req *watchRequest) error {
 	own, err := x.lineage()
 	if err != nil || own.id == "" {
 		return err
 	}
-	x.w.Header()[headerCluster] = []string{own.id}
 	if req.Since == 0 || req.cluster == own.id {
 		return nil
 	}

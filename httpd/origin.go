@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+
+	"github.com/quorate-db/quorate/kv"
 )
 
 // origins decides which web pages may use this node.
@@ -120,6 +122,9 @@ func (o *origins) read(ctx context.Context, cluster Cluster) *advertised {
 func (x *exchange) checkHost() error {
 	if x.s.origins.servesHost(x.r.Context(), x.r.Host, x.s.opts.Cluster) {
 		return nil
+	}
+	if c, err := x.s.opts.Cluster.Cluster(x.r.Context()); err != nil || c.MetaLeader == 0 { // clients take 421 as final
+		return refusal(kv.CodeUnavailable, "this node reaches no leader of the meta shard, so it cannot tell whether a node advertises the name "+quoted([]byte(hostOf(x.r.Host))))
 	}
 	return refusal(codeUnknownHost, "without --auth a node answers only to IP addresses, localhost and the names that the cluster's nodes advertise, not to "+
 		quoted([]byte(hostOf(x.r.Host)))+"; use an IP address, or start the node with --allow-host and the name")

@@ -44,6 +44,7 @@ var problemTable = map[kv.Code]kind{
 	kv.CodeNotLeader:           {http.StatusServiceUnavailable, "The shard is changing its leader"},
 	kv.CodeNoReplica:           {http.StatusServiceUnavailable, "The shard has no replica here"},
 	kv.CodeWrongShard:          {http.StatusServiceUnavailable, "The key has moved to another shard"},
+	kv.CodeWrongCluster:        {http.StatusMisdirectedRequest, "The node belongs to another cluster"},
 	kv.CodeUnavailable:         {http.StatusServiceUnavailable, "The shard is not available"},
 	kv.CodeDraining:            {http.StatusServiceUnavailable, "The node is going out of service"},
 	kv.CodeOverloaded:          {http.StatusTooManyRequests, "The node is busy"},

@@ -85,6 +85,7 @@ func (s *Server) routes() *mux.Router {
 	add("/v1/nodes/{id}", control, get(s.getNode), other(http.MethodDelete, s.removeNode))
 	add("/v1/nodes/{id}/drain", control, post(s.drainNode(true)))
 	add("/v1/nodes/{id}/undrain", control, post(s.drainNode(false)))
+	add("/v1/nodes/{id}/ok-to-stop", control, get(s.getOKToStop))
 	add("/v1/shards", control, get(s.getShards))
 	add("/v1/shards/{id}", control, get(s.getShard))
 	add("/v1/shards/{id}/split", control, post(s.splitShard))
@@ -149,6 +150,10 @@ func (e *endpoint) serve(x *exchange, started time.Time) {
 	x.s.gateway.Begin(x.r.Context(), &x.gate, gateway.Info{
 		Class: e.class, Need: m.needs, Op: m.op, Changes: m.name != http.MethodGet, Place: x.place(), Started: started,
 	})
+	if err := x.checkCluster(); err != nil {
+		x.fail(err)
+		return
+	}
 	if err := x.checkOrigin(shared); err != nil {
 		x.fail(err)
 		return

@@ -68,6 +68,16 @@ type Admin interface {
 	NoteBackup(ctx context.Context) error
 }
 
+// Member is what a node knows as a member of a cluster. Either function may be nil.
+type Member struct {
+	// ClusterID returns the cluster's id, "" before this node has joined one. It is called for every
+	// request, and works without a majority. Without it, Options.Origin is used.
+	ClusterID func() string
+	// OKToStop returns nil if every shard keeps its majority without a node, and kv.CodeConflict with the
+	// reason if not. Without it, its route answers 404.
+	OKToStop func(ctx context.Context, node kv.NodeID) error
+}
+
 // Upgrader is an Admin that can end an upgrade.
 type Upgrader interface {
 	// FinalizeUpgrade raises the cluster to the level of this release, and returns that level. It

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/mux"
@@ -111,6 +112,7 @@ const (
 // Server is the HTTP edge of one node.
 type Server struct {
 	opts    Options
+	member  Member
 	log     *slog.Logger
 	mux     *mux.Router
 	conns   *h1.Server
@@ -118,6 +120,7 @@ type Server struct {
 	pages   map[string]*endpoint // of the web console, by path
 	self    []string             // this node's id as a header value
 	openapi []byte
+	cluster atomic.Pointer[[]string] // the cluster's id as a header value
 
 	gateway *gateway.Gateway
 	pool    sync.Pool // *exchange
@@ -200,6 +203,9 @@ func (l *Limits) setTimeouts() {
 	l.IdleTimeout = cmp.Or(l.IdleTimeout, idleTimeoutDefault)
 	l.CloseGrace = cmp.Or(l.CloseGrace, closeGraceDefault)
 }
+
+// SetMember must be called before the server gets its first request, if at all.
+func (s *Server) SetMember(m Member) { s.member = m }
 
 // Handler returns the handler of all routes, for use in another server.
 func (s *Server) Handler() http.Handler { return s }

@@ -43,6 +43,9 @@ func (s *Server) getShards(x *exchange) error {
 	switch {
 	case byKey:
 		shards = slices.DeleteFunc(slices.Clone(shards), func(sh kv.ShardInfo) bool { return !owns(sh.Descriptor, key) })
+		if len(shards) == 0 {
+			return x.refused(kv.CodeUnavailable, "this node does not know the key's shard yet")
+		}
 	case top > 0:
 		nodes, err := s.opts.Cluster.Nodes(x.ctx())
 		if err != nil {

@@ -52,6 +52,9 @@ const (
 	// CodeWrongShard: the shard does not own the key, or no longer; Error.Shards contains what
 	// it knows.
 	CodeWrongShard Code = "wrong_shard"
+	// CodeWrongCluster: the node belongs to another cluster than the client expects, or the client's
+	// endpoints belong to several.
+	CodeWrongCluster Code = "wrong_cluster"
 	// CodeUnavailable: no leader, no quorum, or the peer cannot be reached.
 	CodeUnavailable Code = "unavailable"
 	// CodeDraining: the node is shutting down or draining.

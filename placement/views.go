@@ -120,6 +120,14 @@ func (v *views) fetch(ctx context.Context) *metapb.Summary {
 	return v.summary
 }
 
+// current is fetch without a summary from before the call.
+func (v *views) current(ctx context.Context) *metapb.Summary {
+	if v.agent.meta.IsLeader() {
+		return v.fetch(ctx)
+	}
+	return v.ask(ctx)
+}
+
 func (v *views) ask(ctx context.Context) *metapb.Summary {
 	a := v.agent
 	ctx, cancel := context.WithTimeout(ctx, summaryTimeout+2*farthest(a.peers))

@@ -50,6 +50,7 @@ var fieldNames = func() map[string]string {
 	for _, n := range []string{
 		"Accept", "Accept-Encoding", "Content-Length", "Content-Type", "Host", "Idempotency-Key", "If-Match", "If-None-Match",
 		"Quorate-Timeout", "User-Agent", "Connection", "Traceparent", "Authorization", "Origin", "Sec-Fetch-Site",
+		"Quorate-Expect-Cluster",
 	} {
 		names[n], names[strings.ToLower(n)] = n, n
 	}

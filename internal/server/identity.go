@@ -34,6 +34,7 @@ type Identity struct {
 	path string
 
 	// Copies from the record, for requests that must not wait for the disk.
+	cluster         atomic.Pointer[string]
 	level           atomic.Uint32
 	foundedAtLevel1 atomic.Bool
 
@@ -102,9 +103,10 @@ func (id *Identity) Node() kv.NodeID {
 
 // ClusterID returns the id of the node's cluster, "" before it joined one.
 func (id *Identity) ClusterID() string {
-	id.mu.Lock()
-	defer id.mu.Unlock()
-	return id.record.ClusterID
+	if cluster := id.cluster.Load(); cluster != nil {
+		return *cluster
+	}
+	return ""
 }
 
 // SetClusterID records the cluster durably. A node changes clusters only by a recovery.
@@ -122,6 +124,7 @@ func (id *Identity) SetClusterID(cluster string) error {
 		id.record.ClusterID = ""
 		return err
 	}
+	id.publish()
 	return nil
 }
 
@@ -153,6 +156,7 @@ func (id *Identity) raiseLevel(level kv.Level) error {
 
 // publish copies what requests read from the record.
 func (id *Identity) publish() {
+	id.cluster.Store(new(id.record.ClusterID))
 	id.foundedAtLevel1.Store(id.record.FoundedAtLevel1)
 	id.level.Store(uint32(id.record.Level))
 }
@@ -162,6 +166,7 @@ func (id *Identity) moveTo(cluster string) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	id.record.ClusterID = cluster
+	id.publish()
 	return id.saveLocked()
 }
 

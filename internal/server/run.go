@@ -195,6 +195,7 @@ func (p *process) serve(ctx context.Context) error {
 		AllowedOrigins:  p.config.Clients.origins(),
 		FoundedAtLevel1: p.node.FoundedAtLevel1,
 	})
+	edge.SetMember(httpd.Member{ClusterID: p.node.identity.ClusterID, OKToStop: p.node.Control().OKToStop})
 	p.meter.Watch(func() metrics.Snapshot {
 		s := snapshot(p.node, edge)
 		s.Checks = append(s.Checks, probes.tokenChecks()...)
