@@ -47,6 +47,13 @@ func (c *Client) Drain(ctx context.Context, node string, on bool) error {
 	return c.control(ctx, http.MethodPost, nodePath(node)+verb, true, nil)
 }
 
+// OKToStop returns nil if every shard keeps a working majority without a node. Otherwise IsConflict is
+// true of the error, which has the reason. It may take three seconds, and reserves nothing: stop one
+// node at a time.
+func (c *Client) OKToStop(ctx context.Context, node string) error {
+	return c.controlDo(ctx, &request{method: http.MethodGet, target: nodePath(node) + "/ok-to-stop", read: true, accept: "application/json", slow: true}, nil)
+}
+
 // RemoveNode moves a node's replicas away and then forgets it for ever.
 func (c *Client) RemoveNode(ctx context.Context, node string) (Operation, error) {
 	var o Operation

@@ -39,6 +39,7 @@ type call struct {
 	attemptTime time.Duration // the most for one attempt while another may follow
 	attempts    int
 	attemptsMax int
+	readdressed int
 	refused     int       // endpoints in a row that could not be reached at all
 	unknown     bool      // some attempt may have been applied (invariant 2)
 	avoid       *endpoint // the endpoint of the last failure
@@ -48,7 +49,7 @@ type call struct {
 
 // do sends req, again if necessary, until it has an answer or a final error.
 func (c *Client) do(ctx context.Context, req *request) (response, error) {
-	if c.closed.Load() {
+	if c.closed.Load() && ctx.Value(underWay{}) == nil {
 		return response{}, c.refusal(req, kv.CodeUnavailable, errClosed.Error(), errClosed)
 	}
 	if err := ctx.Err(); err != nil {
@@ -68,6 +69,10 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 	if d, ok := ctx.Deadline(); ok && d.Before(st.deadline) {
 		st.deadline = d
 	}
+	if refused := c.address(ctx, req, st.deadline.Sub(now)/4); refused != nil {
+		return response{}, refused
+	}
+	now = time.Now()
 	st.attemptTime = c.attemptTime(req, st.deadline.Sub(now))
 	if req.pinned == nil && c.calls.Add(1) > measureAfter {
 		c.measureGiven(now)
@@ -76,7 +81,7 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 		ep, routed := c.choose(&st, now)
 		st.attempts++
 		st.routed = routed
-		resp, err := c.transport.roundTrip(ctx, ep, req, c.schedule(&st, now))
+		resp, err := c.roundTrip(ctx, ep, req, c.schedule(&st, now))
 		if routed {
 			c.routes.observe(ep, req, &resp, err, now)
 		}
@@ -100,11 +105,39 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 		} else {
 			again = c.unanswered(ctx, &st, ep, err, now, lost)
 		}
+		if err == nil && req.parts == nil && c.readdress(ctx, &st, ep) {
+			now = time.Now()
+			continue
+		}
 		if !again || req.parts != nil && !st.unknown || !c.wait(ctx, &st, now) {
 			return response{}, st.final()
 		}
 		now = time.Now()
 	}
+}
+
+// readdressMax bounds how often one call changes its token or its cluster.
+const readdressMax = 3
+
+// readdress prepares another attempt after a misaddressed one, and reports whether it may be made. A
+// write that may have been applied keeps its token and its cluster, because its idempotency key means
+// nothing under another.
+func (c *Client) readdress(ctx context.Context, st *call, ep *endpoint) bool {
+	left := time.Until(st.deadline)
+	if st.readdressed == readdressMax || left < lastAttempt || !c.misaddressed(st.req, ep, st.lastError) {
+		return false
+	}
+	before := st.req.addressing
+	if refused := c.address(ctx, st.req, left/2); refused != nil {
+		st.lastError = refused
+		return false
+	}
+	if st.unknown && st.req.addressing != before {
+		return false
+	}
+	st.readdressed++
+	st.attemptsMax++
+	return true
 }
 
 func (c *Client) refusal(req *request, code kv.Code, detail string, cause error) *Error {
@@ -134,6 +167,9 @@ const attemptMin = 100 * time.Millisecond
 
 // attemptTime returns how long one attempt of a call may take, so that two more fit into its total.
 func (c *Client) attemptTime(req *request, total time.Duration) time.Duration {
+	if req.slow {
+		return total
+	}
 	if c.cfg.Retry.AttemptTimeout != 0 && !req.urgent {
 		return c.cfg.Retry.AttemptTimeout
 	}

@@ -12,6 +12,7 @@ type Client struct {
 	endpoints *endpointSet
 	transport *transport
 	routes    *routes // nil if the client does not follow the shard map
+	guard     clusterGuard
 	calls     atomic.Int64
 
 	gets, puts atomic.Int32 // the calls under way that could be combined
@@ -36,6 +37,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{cfg: cfg, endpoints: set}
+	c.guard.verdict.Store(&clusterVerdict{unasked: len(set.given) > 1})
 	c.life, c.end = context.WithCancel(context.Background())
 	c.transport = newTransport(cfg)
 	if cfg.RouteToLeader || !cfg.EndpointsOnly && cfg.Transport == nil {
@@ -44,9 +46,9 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Close ends waits between attempts, closes idle connections and waits for what
-// the client does in the background. Calls that are under way end as they
-// would have; later ones are refused.
+// Close ends watches and waits between attempts, closes idle connections and waits for what
+// the client does in the background. Calls that are under way finish their attempt, also
+// those that share a request; later calls are refused.
 func (c *Client) Close() error {
 	c.once.Do(func() {
 		c.mu.Lock()

@@ -85,9 +85,12 @@ func (c *Client) lanesFor(ctx context.Context, key string) (*lanes, time.Time) {
 	return t.find(key).lanes, deadline
 }
 
+// underWay marks the context of a call that began before Close, and so is not refused.
+type underWay struct{}
+
 // by runs a call that has waited, so that it keeps its deadline.
 func by[R any](ctx context.Context, deadline time.Time, call func(context.Context) (R, error)) (R, error) {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
+	ctx, cancel := context.WithDeadline(context.WithValue(ctx, underWay{}, true), deadline)
 	defer cancel()
 	return call(ctx)
 }

@@ -33,12 +33,15 @@ func (c *Client) sendGets(members []*member[Item], usual time.Duration) bool {
 		return false
 	}
 	req.key, req.route = keys[0], true
+	if c.address(c.life, &req, 0) != nil {
+		return false
+	}
 	now := time.Now()
 	c.measureGiven(now)
 	ep, routed := c.choose(&call{req: &req}, now)
 	wait := min(earliest(members).Sub(now)*2/5, routedAttemptMax)
 	limit := min(2*combineDelay+2*max(ep.rtt(), usual), wait*9/10)
-	resp, err := c.transport.roundTrip(c.life, ep, &req, schedule{start: now, deadline: now.Add(wait), server: limit})
+	resp, err := c.roundTrip(context.Background(), ep, &req, schedule{start: now, deadline: now.Add(wait), server: limit})
 	if routed {
 		c.routes.observe(ep, &req, &resp, err, now)
 	}

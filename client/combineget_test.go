@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -121,6 +123,29 @@ func TestBusyNodeGetsLongerForAQuery(t *testing.T) {
 			if m.answered != query.answered || aside == query.answered || limit != query.limit*time.Millisecond {
 				t.Errorf("%+v: answered %t with a limit of %s; the node is avoided: %t", query, m.answered, limit, aside)
 			}
+		}
+	})
+}
+
+func TestCloseLetsCombinedGetsFinish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := scripted(t, 1, nil, func(r *http.Request) (*http.Response, error) {
+			if time.Sleep(100 * time.Millisecond); r.Context().Err() != nil {
+				return nil, r.Context().Err()
+			}
+			return answer(http.StatusOK, `{"gets":[{"found":true,"key":"k","version":"1"}],"ranges":[]}`, "Quorate-Shard", "2")(r)
+		})
+		time.AfterFunc(50*time.Millisecond, func() { c.Close() })
+		m := &member[Item]{key: "k", deadline: time.Now().Add(time.Minute)}
+		if c.sendGets([]*member[Item]{m}, 0); !m.answered || m.err != nil {
+			t.Errorf("answered %t: %v", m.answered, m.err)
+		}
+		alone := func(ctx context.Context) (Item, error) { return c.get(ctx, "k", ReadOptions{}) }
+		if _, err := by(t.Context(), m.deadline, alone); err != nil {
+			t.Errorf("a get that has waited for its group: %v", err)
+		}
+		if _, err := alone(t.Context()); !errors.Is(err, errClosed) {
+			t.Errorf("a later get: %v", err)
 		}
 	})
 }

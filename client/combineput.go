@@ -43,7 +43,7 @@ func (c *Client) sendPuts(members []*member[PutResult], _ time.Duration) bool {
 		method: http.MethodPost, target: "/v1/batch", contentType: "application/json", body: append(body[:len(body)-1], "]}"...),
 		key: members[0].key, route: true, parts: func(resp *response) *Error { return answerPuts(members, resp) },
 	}
-	ctx, cancel := context.WithDeadline(context.Background(), earliest(members))
+	ctx, cancel := context.WithDeadline(context.WithValue(context.Background(), underWay{}, true), earliest(members))
 	defer cancel()
 	resp, err := c.do(ctx, &req)
 	var e *Error

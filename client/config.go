@@ -62,6 +62,10 @@ type Config struct {
 	// TLS is used for https endpoints unless Transport is set.
 	TLS *tls.Config
 
+	// TLSSource, if set, takes the place of TLS. It is called for each new connection, so that renewed
+	// certificates and authorities are used. It may be called from several goroutines at once.
+	TLSSource func() *tls.Config
+
 	// IdleConnsPerEndpoint is how many idle connections are kept per endpoint.
 	IdleConnsPerEndpoint int
 
@@ -76,16 +80,13 @@ type Config struct {
 	// create). It is a secret: over plain HTTP, anyone on the path can read it.
 	Token string
 
+	// TokenSource, if set, supplies renewed tokens; see TokenFile. New calls it unless Token is set. After
+	// that it is called at most once a second, and when a node refuses the token. If it then fails or
+	// returns "", the last token stays in use. It should return quickly.
+	TokenSource func() (string, error)
+
 	// UserAgent is sent with each request; "" = "quorate-go".
 	UserAgent string
-}
-
-// authorization returns the value of the Authorization header, "" for none.
-func (cfg *Config) authorization() string {
-	if cfg.Token == "" {
-		return ""
-	}
-	return "Bearer " + cfg.Token
 }
 
 // RetryPolicy configures when a call is tried again. These are retried: requests that were
@@ -142,10 +143,14 @@ func (cfg Config) withDefaults() (Config, error) {
 		return cfg, fmt.Errorf("client: a limit is negative")
 	case strings.ContainsAny(cfg.UserAgent, "\r\n"):
 		return cfg, fmt.Errorf("client: UserAgent contains a line break")
-	case strings.ContainsFunc(cfg.Token, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return cfg, fmt.Errorf("client: the token contains invalid characters") // and must not be shown
 	}
-	return cfg, nil
+	if cfg.Token == "" && cfg.TokenSource != nil {
+		var err error
+		if cfg.Token, err = cfg.TokenSource(); err != nil {
+			return cfg, fmt.Errorf("client: read the token: %w", err)
+		}
+	}
+	return cfg, checkToken(cfg.Token)
 }
 
 func setDuration(d *time.Duration, def time.Duration) {

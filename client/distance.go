@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"net/http"
 	"time"
 )
 
@@ -60,14 +59,12 @@ func (c *Client) measureSoon(e *endpoint, now time.Time) {
 	c.background(func() { c.measure(e) })
 }
 
-// measure sends no token. Any response counts, also a refusal by a proxy.
+// measure accepts any response, also a refusal by a proxy.
 func (c *Client) measure(e *endpoint) {
-	req := request{method: http.MethodGet, target: "/livez", read: true, anonymous: true}
 	best, before := distanceTimeout, e.rtt()
 	for range distanceSamples {
 		began := time.Now()
-		_, err := c.transport.roundTrip(c.life, e, &req, schedule{start: began, deadline: began.Add(distanceTimeout), server: distanceTimeout})
-		if err != nil {
+		if _, err := c.ping(e); err != nil {
 			if !errors.Is(err, context.DeadlineExceeded) {
 				e.distance.CompareAndSwap(int64(distanceTimeout), 0) // it is down, which says nothing about distance
 			}

@@ -28,4 +28,6 @@
 //  3. No call outlives its deadline, whatever the endpoints do.
 //  4. A connection to an address from the shard map carries no request before it has proved which
 //     node it reaches (verify.go), except as Config.RouteToLeader describes.
+//  5. A request names the client's cluster, so that a node of another one refuses it. While the given
+//     endpoints name different clusters, no request is sent (onecluster.go).
 package client

@@ -26,6 +26,9 @@ type endpoint struct {
 	host   string // host:port
 	url    string // scheme://host:port
 
+	given bool                  // in Config.Endpoints
+	claim atomic.Pointer[claim] // of a given endpoint; nil until it has named a cluster
+
 	// asideUntil is not zero while the endpoint is put aside: Unix nanoseconds
 	// from which one request at a time may try it.
 	asideUntil atomic.Int64
@@ -99,7 +102,9 @@ func newEndpointSet(given []string) (*endpointSet, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.given = append(s.given, newEndpoint(scheme, host))
+		e := newEndpoint(scheme, host)
+		e.given = true
+		s.given = append(s.given, e)
 	}
 	return s, nil
 }

@@ -70,7 +70,7 @@ type PutResult struct {
 func (c *Client) Get(ctx context.Context, key string, o ReadOptions) (Item, error) {
 	if o == (ReadOptions{}) && c.routes != nil && c.cfg.Transport == nil {
 		defer c.gets.Add(-1)
-		if c.gets.Add(1) > combineFrom {
+		if c.gets.Add(1) > combineFrom && !c.closed.Load() {
 			return c.getCombined(ctx, key)
 		}
 	}
@@ -125,7 +125,7 @@ func (r *response) served() Served {
 func (c *Client) Put(ctx context.Context, key string, value []byte, o PutOptions) (PutResult, error) {
 	if o == (PutOptions{}) && c.routes != nil && c.cfg.Transport == nil && len(key)+len(value) <= combinePutBytes {
 		defer c.puts.Add(-1)
-		if c.puts.Add(1) > combineFrom {
+		if c.puts.Add(1) > combineFrom && !c.closed.Load() {
 			return c.putCombined(ctx, key, value)
 		}
 	}

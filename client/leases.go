@@ -1,11 +1,14 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"strconv"
 	"time"
 
+	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/api"
 )
 
@@ -64,35 +67,65 @@ func (c *Client) Leases(ctx context.Context, keyspace string) ([]Lease, error) {
 	}
 }
 
+// renewPauseMax bounds the pause after a renewal that failed. A lease that the cluster has spared
+// through an outage does not wait long for its holder.
+const renewPauseMax = time.Second
+
 // KeepAlive renews a lease now and after each third of its TTL. It returns when ctx ends, when the lease
-// is gone, or when no renewal has succeeded for a whole TTL, so that the lease may be gone. The error
-// is never nil. KeepAlive does not revoke the lease.
+// is gone, or when a renewal is refused, as for its token. The error is never nil. KeepAlive does not
+// revoke the lease.
+//
+// The cluster spares leases through an outage, so KeepAlive goes on trying while no node responds. If
+// only this client is cut off, the lease expires meanwhile. A program that must stop its work before
+// that uses KeepAliveNotify.
 func (c *Client) KeepAlive(ctx context.Context, keyspace string, id int64) error {
-	renewed := time.Now() // when the last successful renewal was sent
-	lease, err := c.RenewLease(ctx, keyspace, id)
-	if err != nil {
-		return err
-	}
-	ttl := time.Duration(lease.TTL)
-	for pause := ttl/3 - elapsed(renewed); ; {
+	return c.KeepAliveNotify(ctx, keyspace, id, func(error) {})
+}
+
+// KeepAliveNotify is KeepAlive, and calls notify with the last error when the lease may be gone: no
+// renewal has succeeded for nine tenths of its TTL, or the first one has failed. When a renewal
+// succeeds after that, it calls notify with nil. Renewals wait for notify to return.
+func (c *Client) KeepAliveNotify(ctx context.Context, keyspace string, id int64, notify func(error)) error {
+	var ttl time.Duration
+	var renewed time.Time // when the last successful renewal was sent
+	for doubt := false; ; {
+		limit := c.cfg.Timeout
+		if doubt && ttl > 0 {
+			limit = ttl / 2
+		} else if ttl > 0 {
+			limit = ttl - ttl/10 - elapsed(renewed)
+		}
+		sent := time.Now()
+		attempt, cancel := context.WithTimeout(ctx, limit)
+		lease, err := c.RenewLease(attempt, keyspace, id)
+		cancel()
+		pause := min(cmp.Or(ttl/10, renewPauseMax), renewPauseMax)
+		switch {
+		case err == nil:
+			ttl, renewed = time.Duration(lease.TTL), sent
+			if pause = ttl/3 - elapsed(sent); doubt {
+				doubt = false
+				notify(nil)
+			}
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case refusedForGood(err):
+			return err
+		case !doubt && (ttl == 0 || elapsed(renewed)+pause >= ttl-ttl/10):
+			doubt = true
+			notify(err)
+		}
 		if err := c.sleep(ctx, pause); err != nil {
 			return err
 		}
-		sent := time.Now()
-		attempt, cancel := context.WithTimeout(ctx, ttl-elapsed(renewed))
-		_, err := c.RenewLease(attempt, keyspace, id)
-		cancel()
-		switch {
-		case err == nil:
-			renewed, pause = sent, ttl/3-elapsed(sent)
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case IsNotFound(err) || elapsed(renewed)+ttl/10 >= ttl:
-			return err
-		default:
-			pause = ttl / 10
-		}
 	}
+}
+
+// refusedForGood reports whether repeating a renewal is pointless. An error from a proxy, or from a node
+// that is in trouble itself, says nothing about the lease.
+func refusedForGood(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && !e.Retryable && (e.Code == kv.CodeWrongCluster || e.Status/100 == 4)
 }
 
 // GrantLeaseWithID is GrantLease with an id that the caller chooses. If a lease has that id, IsConflict

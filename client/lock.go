@@ -18,6 +18,7 @@ type Lock struct {
 	version kv.Version
 	ttl     time.Duration
 	grace   time.Duration
+	refused func(error)
 
 	// renewed is when the last successful renewal was sent; nil once the lock is known to be gone.
 	renewed atomic.Pointer[time.Time]
@@ -37,6 +38,10 @@ type LockOptions struct {
 	// Grace is the time that the holder needs to stop its work, at most half of TTL. If renewals fail,
 	// the lock's context ends this long before the lock can expire. Renewals continue until Release.
 	Grace time.Duration
+
+	// Refused, if set, is called at once when renewals begin to be refused, as for an expired token. They
+	// go on, and the lock's context ends as described for Grace unless one succeeds. It must not block.
+	Refused func(error)
 }
 
 // lockWait is how long one request waits for a lock. If its node dies without a word, the next one
@@ -58,7 +63,7 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 		sent := time.Now()
 		waited := sent.Sub(began).Truncate(time.Millisecond)
 		put, err := c.Put(ctx, key, o.Value, PutOptions{TTL: o.TTL, IfAbsent: true, Wait: min(max(o.Wait-waited, 0), lockWait), Waited: waited})
-		l := &Lock{client: c, key: key, version: put.Version, ttl: o.TTL, grace: o.Grace, done: make(chan struct{})}
+		l := &Lock{client: c, key: key, version: put.Version, ttl: o.TTL, grace: o.Grace, refused: o.Refused, done: make(chan struct{})}
 		// The lock began at some time since the request was sent. Renew it to know when it ends.
 		if err == nil && elapsed(sent) > l.interval() {
 			sent = time.Now()
@@ -133,7 +138,10 @@ func (l *Lock) keep(ctx context.Context) {
 			return
 		}
 		if err == nil || l.left() > 0 { // an attempt without time would only hide the reason
-			err = l.renew(ctx)
+			before := err
+			if err = l.renew(ctx); l.refused != nil && refusedForGood(err) && !IsFenceLost(err) && !refusedForGood(before) {
+				l.refused(err)
+			}
 		}
 		if err == nil {
 			pause = l.interval() - l.age()

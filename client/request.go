@@ -33,8 +33,10 @@ type request struct {
 	route bool
 	key   string
 
-	// anonymous requests carry no token.
-	anonymous bool
+	addressing
+
+	// slow requests take seconds at a healthy node, so one attempt gets all the time of the call.
+	slow bool
 
 	// urgent requests are retried within the context's deadline even at a single endpoint, which may
 	// be a load balancer with one node that hangs.
@@ -46,6 +48,12 @@ type request struct {
 
 	// pinned requests are about the endpoint itself: they go to it and nowhere else.
 	pinned *endpoint
+}
+
+// addressing is the part of a request that Client.address sets.
+type addressing struct {
+	bearer  string // the Authorization header
+	cluster string // the only one that may serve it; "" = any
 }
 
 // repeatable reports whether the request may be sent again after an attempt

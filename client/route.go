@@ -226,7 +226,7 @@ func (r *routes) fetch() error {
 }
 
 func (c *Client) fetchRoutes(ctx context.Context) (*routeTable, error) {
-	if c.cfg.Token != "" && !c.cfg.RouteToLeader {
+	if c.transport.tokens.current() != "" && !c.cfg.RouteToLeader {
 		token, err := c.OwnToken(ctx)
 		if err == nil && !mayReadMap(&token) {
 			return nil, errMapDenied

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -27,12 +28,13 @@ type transport struct {
 	rt        http.RoundTripper
 	own       *http.Transport // rt, if it is ours to close
 	userAgent string
-	bearer    string // of the Authorization header
+	tokens    *tokens
+	tlsConfig func() *tls.Config
 	bodyMax   int64
 }
 
 func newTransport(cfg Config) *transport {
-	t := &transport{rt: cfg.Transport, userAgent: cfg.UserAgent, bearer: cfg.authorization(), bodyMax: cfg.ResponseBytesMax}
+	t := &transport{rt: cfg.Transport, userAgent: cfg.UserAgent, tokens: newTokens(&cfg), tlsConfig: cfg.TLSSource, bodyMax: cfg.ResponseBytesMax}
 	if t.rt == nil {
 		dialer := &net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
 		t.own = &http.Transport{
@@ -44,7 +46,11 @@ func newTransport(cfg Config) *transport {
 			MaxResponseHeaderBytes: headBytesMax,
 			DisableCompression:     true, // values are asked for as they are
 		}
-		t.rt = t.own
+		if t.rt = t.own; cfg.TLSSource != nil {
+			t.own.DialTLSContext = t.dialTLS
+		} else {
+			t.tlsConfig = func() *tls.Config { return cfg.TLS }
+		}
 	}
 	return t
 }
@@ -96,9 +102,8 @@ func (t *transport) build(ctx context.Context, ep *endpoint, req *request, serve
 			header[name] = []string{value}
 		}
 	}
-	if !req.anonymous {
-		set("Authorization", t.bearer)
-	}
+	set("Authorization", req.bearer)
+	set(headerExpectCluster, req.cluster)
 	set("Content-Type", req.contentType)
 	set("Accept", req.accept)
 	set("If-Match", req.ifMatch)

@@ -35,7 +35,7 @@ func (t *transport) verifying(scheme string, want identity) *http.Transport {
 		raw := conn
 		stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 		if scheme == "https" {
-			conn = tls.Client(raw, tlsFor(t.own.TLSClientConfig, address))
+			conn = tls.Client(raw, tlsFor(t.tlsConfig(), address))
 		}
 		err = challenge(conn, address, want)
 		if !stop() {

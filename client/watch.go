@@ -122,6 +122,7 @@ type watching struct {
 // watchStream is the open response of one node.
 type watchStream struct {
 	ep      *endpoint
+	req     *request
 	ctx     context.Context // ends with the stream
 	cancel  context.CancelFunc
 	silence *time.Timer // calls cancel
@@ -179,7 +180,14 @@ func (s *watching) open(ctx context.Context, ep *endpoint) *watchStream {
 		s.err = s.c.refusal(&req, kv.CodeUnavailable, errClosed.Error(), errClosed)
 		return nil
 	}
-	w := &watchStream{ep: ep}
+	limit := s.c.cfg.Timeout / 4
+	if s.c.cfg.Transport != nil { // it may be able to serve nothing but the stream, and a watch changes nothing
+		limit = 0
+	}
+	if s.err = s.c.address(ctx, &req, limit); s.err != nil {
+		return nil
+	}
+	w := &watchStream{ep: ep, req: &req}
 	w.ctx, w.cancel = context.WithCancel(ctx)
 	w.silence = time.AfterFunc(s.c.cfg.Timeout, w.cancel)
 	s.avoid = ep
@@ -194,11 +202,15 @@ func (s *watching) open(ctx context.Context, ep *endpoint) *watchStream {
 		return nil
 	}
 	w.body = answer.Body
+	if req.cluster == "" || answer.StatusCode != http.StatusOK {
+		s.c.noteClaim(ep, claim{cluster: answer.Header.Get(headerCluster)})
+	}
 	if answer.StatusCode != http.StatusOK {
 		resp := responseFrom(answer)
 		resp.body, _ = readBody(answer, s.c.cfg.ResponseBytesMax) // if it breaks off, the status counts
 		s.err = decodeProblem(resp.status, resp.body, true)
 		s.err.RetryAfter, s.err.Endpoint, s.err.Attempts = resp.retryAfter, ep.host, 1
+		s.err.Retryable = s.c.misaddressed(&req, ep, s.err) || s.err.Retryable
 		w.close()
 		return nil
 	}
@@ -221,6 +233,7 @@ func (s *watching) next(w *watchStream) (WatchEvent, bool) {
 	if line.Error != nil {
 		s.err = line.Error.toError(http.StatusOK, true)
 		s.err.Version, s.err.Endpoint, s.err.Attempts = kv.Version(line.Error.Version), w.ep.host, 1
+		s.err.Retryable = s.c.misaddressed(w.req, w.ep, s.err) || s.err.Retryable
 		return WatchEvent{}, false
 	}
 	if w.cluster != "" || line.Type == EventSnapshot {
@@ -238,9 +251,13 @@ func (s *watching) reportOutage() bool {
 	if s.lines == 0 || time.Since(s.heard) < watchPatience || s.watch.Since == 0 || s.part.More {
 		return true
 	}
+	waiting := "node " + s.err.Endpoint + ": " + string(s.err.Code)
+	if s.err.Endpoint == "" {
+		waiting = "its cluster: " + s.err.Detail
+	}
 	return s.pass(WatchEvent{
 		Type: EventMark, Item: Item{Version: s.watch.Since}, Cluster: s.watch.Cluster,
-		Waiting: "node " + s.err.Endpoint + ": " + string(s.err.Code),
+		Waiting: waiting,
 	})
 }
 
