@@ -323,6 +323,6 @@ func (f *benchFlags) driver(clients int) (*quoratedriver.Driver, error) {
 	}
 	return quoratedriver.New(quoratedriver.Options{
 		Token: token, Endpoints: f.endpoints, Timeout: f.timeout, RouteToLeader: f.shardsAware,
-		Retry: f.retry, TLS: secure, Clients: clients,
+		Retry: f.retry, TLS: secure, Clients: clients, TokenSource: f.tokenSource(), TLSSource: f.tlsSource(secure),
 	})
 }

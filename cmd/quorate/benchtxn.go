@@ -63,15 +63,10 @@ func (f *benchFlags) countCrossing(ctx context.Context, talk io.Writer) func() *
 
 // crossing adds up what the nodes' /metrics say about transactions over several shards.
 func (f *benchFlags) crossing(ctx context.Context) (sum bench.Crossing, err error) {
-	secure, err := f.tls()
+	m, err := f.meters()
 	if err != nil {
 		return sum, err
 	}
-	token, err := f.credential()
-	if err != nil {
-		return sum, err
-	}
-	m := newMeters(isHTTPS(f.endpoints[0]), secure, token)
 	defer m.close()
 	err = f.withClient(func(c *client.Client) error {
 		nodes, err := c.Nodes(ctx)

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,13 +33,21 @@ type node struct {
 	admin   *memdata.Admin
 	audit   *memdata.Audit
 	server  *httptest.Server
+	unsafe  atomic.Pointer[kv.Error] // why no node may stop
 }
 
 func startNode() *node {
 	n := &node{data: memdata.New(0xa1, 7), cluster: &memdata.Cluster{}}
 	n.admin, n.audit = memdata.NewAdmin(n.cluster), memdata.NewAudit(0xa1, "north", 3)
 	n.audit.Missing = []kv.AuditGap{{Node: 0xb2, Name: "south", Why: "no answer"}}
+	okToStop := func(context.Context, kv.NodeID) error {
+		if err := n.unsafe.Load(); err != nil {
+			return err
+		}
+		return nil
+	}
 	edge := httpd.New(httpd.Options{Data: n.data, Cluster: n.cluster, Admin: n.admin, Audit: n.audit, Health: n.cluster, Release: "v9", Self: 0xa1})
+	edge.SetMember(httpd.Member{OKToStop: okToStop})
 	n.server = httptest.NewServer(edge.Handler())
 	n.cluster.Set([]kv.NodeInfo{
 		{ID: 0xa1, Name: "north", Zone: "z1", HTTPAddress: n.server.Listener.Addr().String(), PeerAddress: "127.0.0.1:9", Alive: true,

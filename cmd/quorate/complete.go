@@ -31,7 +31,7 @@ func addCompletions(root *cobra.Command, env lookupEnv) {
 	arguments := map[string]each{
 		"get": {c.keys}, "put": {c.keys}, "del": {c.keys}, "add": {c.keys}, "touch": {c.keys},
 		"scan": {c.keys}, "watch": {c.keys}, "export": {c.keys}, "lock": {c.keys, files},
-		"drain": {c.nodes}, "nodes remove": {c.nodes},
+		"drain": {c.nodes}, "nodes remove": {c.nodes}, "nodes ok-to-stop": {c.nodes},
 		"shards split": {c.shards}, "shards merge": {c.shards}, "shards recover": {c.shards},
 		"shards move": {c.shards, c.nodes, c.nodes}, "shards transfer": {c.shards, c.nodes},
 		"config get": {settingNames("")}, "config set": {settingNames("=")},

@@ -72,7 +72,10 @@ func (f *clientFlags) clientConfig() (client.Config, error) {
 	if err != nil {
 		return client.Config{}, usageError{err}
 	}
-	return client.Config{Endpoints: f.endpoints, EndpointsOnly: true, Timeout: f.timeout, Token: token, UserAgent: "quorate-cli", TLS: secure}, nil
+	return client.Config{
+		Endpoints: f.endpoints, EndpointsOnly: true, Timeout: f.timeout, UserAgent: "quorate-cli",
+		Token: token, TokenSource: f.tokenSource(), TLS: secure, TLSSource: f.tlsSource(secure),
+	}, nil
 }
 
 // tls returns the TLS configuration for https endpoints, nil for the default.

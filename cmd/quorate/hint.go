@@ -28,6 +28,8 @@ func hint(err error) string {
 		return ""
 	case e.Code == kv.CodeUnauthenticated:
 		return "Keep a token for this node with 'quorate login', or set QUORATE_TOKEN."
+	case e.Code == kv.CodeWrongCluster:
+		return "Give --endpoint the nodes of one cluster. 'quorate nodes' with one endpoint lists the nodes of its cluster."
 	case e.Code == kv.CodeForbidden:
 		return "'quorate whoami' shows what your token allows; 'quorate token create' makes another."
 	case errors.As(err, &host):

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -108,12 +109,22 @@ func leasesRenewCommand(env lookupEnv) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "renew KEYSPACE ID",
 		Short: "Begin the TTL of a lease again",
-		Long:  "Begin the TTL of a lease again. Exit code 3 if the lease has expired or was revoked.",
+		Long: `Begin the TTL of a lease again. Exit code 3 if the lease has expired or was revoked.
+
+--keep-alive goes on through an outage, during which the cluster spares its leases. A note
+on standard error says when no renewal has succeeded for nearly the whole TTL.`,
 	}
 	keep := cmd.Flags().Bool("keep-alive", false, "renew it until the command is interrupted or the lease is lost")
 	return aboutLease(env, cmd, func(f *clientFlags, c *client.Client, keyspace string, id int64) error {
 		if *keep {
-			if err := c.KeepAlive(cmd.Context(), keyspace, id); cmd.Context().Err() == nil {
+			notify := func(err error) {
+				if err != nil {
+					fmt.Fprintf(cmd.ErrOrStderr(), "the lease is not being renewed and may expire (%v); retrying\n", err)
+				} else {
+					fmt.Fprintln(cmd.ErrOrStderr(), "the lease is renewed again")
+				}
+			}
+			if err := c.KeepAliveNotify(cmd.Context(), keyspace, id, notify); cmd.Context().Err() == nil {
 				return err
 			}
 			return nil

@@ -116,6 +116,9 @@ func (l *lockFlags) run(cmd *cobra.Command, c *client.Client, key string, args [
 	ctx, cancel := context.WithCancel(context.WithoutCancel(cmd.Context()))
 	defer cancel()
 	detach := context.AfterFunc(cmd.Context(), cancel)
+	l.opts.Refused = func(err error) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "quorate: a renewal of the lock was refused; the job is stopped unless one succeeds in time: %v\n", err)
+	}
 	lock, err := c.Lock(ctx, key, l.opts)
 	detach()
 	if client.IsConditionFailed(err) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net"
 	"net/http"
 	"sort"
 	"strconv"
@@ -36,7 +37,7 @@ const (
 type meters struct {
 	http   http.Client
 	scheme string
-	token  string // "" for none
+	token  func() string // "" for none
 
 	mu   sync.Mutex
 	last map[string]meter // by node id; guarded by mu
@@ -51,12 +52,33 @@ type meter struct {
 }
 
 func newMeters(secure bool, trust *tls.Config, token string) *meters {
-	m := &meters{scheme: "http", token: token, last: map[string]meter{}}
+	m := &meters{scheme: "http", token: func() string { return token }, last: map[string]meter{}}
 	if secure {
 		m.scheme = "https"
 	}
 	m.http = http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 1, IdleConnTimeout: 30 * time.Second, TLSClientConfig: trust}, Timeout: metersTimeout}
 	return m
+}
+
+// meters returns meters with the command's credentials, which they read again as a client does.
+func (f *clientFlags) meters() (*meters, error) {
+	config, err := f.clientConfig()
+	if err != nil {
+		return nil, err
+	}
+	m := newMeters(isHTTPS(f.endpoints[0]), config.TLS, config.Token)
+	if config.TokenSource != nil {
+		m.token = func() string {
+			token, _ := config.TokenSource() // without one, a frame lacks its rates
+			return token
+		}
+	}
+	if config.TLSSource != nil {
+		m.http.Transport.(*http.Transport).DialTLSContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+			return (&tls.Dialer{Config: config.TLSSource()}).DialContext(ctx, network, address)
+		}
+	}
+	return m, nil
 }
 
 func (m *meters) close() { m.http.CloseIdleConnections() }
@@ -97,8 +119,8 @@ func (m *meters) ask(ctx context.Context, address string) (meter, error) {
 	if err != nil {
 		return meter{}, err
 	}
-	if m.token != "" {
-		req.Header.Set("Authorization", "Bearer "+m.token)
+	if token := m.token(); token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	resp, err := m.http.Do(req)
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -54,7 +53,7 @@ func nodesCommand(env lookupEnv) *cobra.Command {
 	}
 	f.addTo(cmd, env, formatTable)
 	cmd.Flags().BoolVar(&disks, "disks", false, "show what the disks hold")
-	cmd.AddCommand(nodesRemoveCommand(env))
+	cmd.AddCommand(nodesRemoveCommand(env), nodesOKToStopCommand(env))
 	return cmd
 }
 
@@ -186,58 +185,4 @@ until the node is removed.`,
 	return beginsOperation(env, cmd, &f, func(cmd *cobra.Command, c *client.Client, args []string) (client.Operation, error) {
 		return c.RemoveNode(cmd.Context(), args[0])
 	})
-}
-
-func drainCommand(env lookupEnv) *cobra.Command {
-	var f clientFlags
-	var w waitFlag
-	var undo bool
-	cmd := &cobra.Command{
-		Use:   "drain NODE",
-		Short: "Move the leaders off a node before a restart",
-		Long: `Move the leaders of all shards off a node, given by name or id. The node keeps its
-replicas and continues to serve. After that it can be restarted without elections. It
-leads no shards, also after the restart, until 'quorate drain NODE --undo'.`,
-		Example: "  quorate drain node2\n  quorate drain node2 --undo",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.withClient(func(c *client.Client) error {
-				if err := c.Drain(cmd.Context(), args[0], !undo); err != nil {
-					return err
-				}
-				n, err := f.drained(cmd, c, args[0], undo || w.noWait)
-				if err != nil {
-					return err
-				}
-				return f.show(cmd.OutOrStdout(), n, nodesTable([]client.Node{n}))
-			})
-		},
-	}
-	f.addTo(cmd, env, formatTable)
-	w.addTo(cmd)
-	cmd.Flags().BoolVar(&undo, "undo", false, "let the node lead again")
-	return cmd
-}
-
-// drained waits until a node leads no shards, and returns the node.
-func (f *clientFlags) drained(cmd *cobra.Command, c *client.Client, node string, noWait bool) (client.Node, error) {
-	ctx := cmd.Context()
-	tick := time.NewTicker(operationPoll)
-	defer tick.Stop()
-	last := -1
-	for {
-		n, err := c.Node(ctx, node)
-		if err != nil && !client.IsUnavailable(err) || err == nil && (noWait || n.Leaders == 0 || !n.Alive) {
-			return n, err
-		}
-		if err == nil && n.Leaders != last {
-			last = n.Leaders
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s still leads %d shards\n", shown(n.Name), n.Leaders)
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return n, exitError{exitFailure, fmt.Sprintf("interrupted; the node drains on, until 'quorate drain %s --undo'", node)}
-		}
-	}
 }

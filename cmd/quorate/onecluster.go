@@ -11,8 +11,8 @@ import (
 // identifyTimeout is how long an endpoint has to name its cluster.
 const identifyTimeout = 3 * time.Second
 
-// withOneCluster is withClient for commands that spread all keys over many requests. It fails if
-// the endpoints that answer belong to different clusters.
+// withOneCluster is withClient for commands that spread all keys over many requests. Every client
+// refuses endpoints of different clusters. This check also waits for slow ones, and covers older releases.
 func (f *clientFlags) withOneCluster(ctx context.Context, do func(c *client.Client) error) error {
 	config, err := f.clientConfig()
 	if err != nil {

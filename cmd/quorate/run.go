@@ -90,6 +90,8 @@ func exitCode(err error) int {
 		return exitFailure
 	case e.Outcome == kv.OutcomeUnknown:
 		return exitUnknown
+	case e.Code == kv.CodeWrongCluster:
+		return exitUsage
 	case e.Code == kv.CodeNotFound:
 		return exitNotFound
 	case e.Code == kv.CodeConditionFailed, e.Code == kv.CodeFenceLost:

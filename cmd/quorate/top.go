@@ -49,16 +49,12 @@ With --once, or if standard output is not a terminal, one frame is printed.`,
 			if interval < 100*time.Millisecond {
 				return usagef("--interval %s: want at least 100ms", interval)
 			}
-			secure, err := f.tls()
-			if err != nil {
-				return usageError{err}
-			}
-			token, err := f.credential()
+			meters, err := f.meters()
 			if err != nil {
 				return err
 			}
 			return f.withClient(func(c *client.Client) error {
-				t := &top{c: c, meters: newMeters(isHTTPS(f.endpoints[0]), secure, token), interval: interval, colours: colours(cmd.OutOrStdout(), env)}
+				t := &top{c: c, meters: meters, interval: interval, colours: colours(cmd.OutOrStdout(), env)}
 				defer t.meters.close()
 				if out, ok := cmd.OutOrStdout().(*os.File); ok && terminal(out) && !once {
 					ctx, restore := quitByKey(cmd.Context(), cmd.InOrStdin())

@@ -20,6 +20,10 @@ type Options struct {
 	TLS           *tls.Config // for https endpoints; nil = what the system trusts
 	Clients       int         // that will be opened: connections to keep
 	Token         string
+
+	// As in client.Config.
+	TokenSource func() (string, error)
+	TLSSource   func() *tls.Config
 }
 
 // Driver is a bench.Driver. All sessions share one client, and its connections.
@@ -37,6 +41,8 @@ func New(o Options) (*Driver, error) {
 		IdleConnsPerEndpoint: max(o.Clients, 1),
 		UserAgent:            "quorate-bench",
 		Token:                o.Token,
+		TokenSource:          o.TokenSource,
+		TLSSource:            o.TLSSource,
 	}
 	if !o.Retry {
 		cfg.Retry.Attempts = 1
