@@ -76,8 +76,8 @@ func (s *Server) routes() *mux.Router {
 		keys(http.MethodDelete, "", s.deleteTerraform), keys("LOCK", "", s.lockTerraform), keys("UNLOCK", "", s.unlockTerraform))
 
 	add("/v1/keyspaces/{id}/leases", data, keys(http.MethodGet, "", s.getLeases), keys(http.MethodPost, "", s.grantLease))
-	add("/v1/keyspaces/{id}/leases/{lease}", data, keys(http.MethodGet, "", s.getLease), keys(http.MethodDelete, "", s.revokeLease))
-	add("/v1/keyspaces/{id}/leases/{lease}/renew", data, keys(http.MethodPost, "", s.renewLease))
+	add("/v1/keyspaces/{id}/leases/{lease}", gateway.ClassSession, keys(http.MethodGet, "", s.getLease), keys(http.MethodDelete, "", s.revokeLease))
+	add("/v1/keyspaces/{id}/leases/{lease}/renew", gateway.ClassSession, keys(http.MethodPost, "", s.renewLease))
 	add("/v1/keyspaces/{id}/load", data, post(s.loadKeyspace))
 
 	add("/v1/cluster", control, get(s.getCluster))

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -163,4 +164,42 @@ func (s updaterSession) Put(ctx context.Context, key string, value []byte) error
 			revision = kvs[0].ModRevision
 		}
 	}
+}
+
+// pager lists as Kubernetes does: all keys under a prefix, in pages at the revision of the first one. Each scan
+// is the next page, and goes to the next endpoint.
+type pager struct {
+	bench.Driver // an etcdDriver
+	prefix       string
+}
+
+// Session implements bench.Driver.
+func (p pager) Session(ctx context.Context) (bench.Session, error) {
+	s, err := p.Driver.Session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &pagerSession{etcdSession: s.(etcdSession), prefix: p.prefix}, nil
+}
+
+type pagerSession struct {
+	etcdSession
+	prefix, next string
+	revision     int64
+}
+
+func (s *pagerSession) Scan(ctx context.Context, _ string, limit int) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	resp, err := s.of(s.prefix).Get(ctx, cmp.Or(s.next, s.prefix), clientv3.WithRange(clientv3.GetPrefixRangeEnd(s.prefix)),
+		clientv3.WithLimit(int64(limit)), clientv3.WithRev(s.revision))
+	if err != nil {
+		return 0, err
+	}
+	if resp.More {
+		s.next, s.revision = string(resp.Kvs[len(resp.Kvs)-1].Key)+"\x00", cmp.Or(s.revision, resp.Header.Revision)
+	} else {
+		s.next, s.revision = "", 0
+	}
+	return len(resp.Kvs), nil
 }

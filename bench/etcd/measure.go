@@ -74,6 +74,8 @@ func (t *trial) measure(ctx context.Context, l load) (f figure, err error) {
 	var driver bench.Driver = d
 	if l.updates {
 		driver = &updater{Driver: d}
+	} else if l.pages {
+		driver = pager{d, l.data.prefix}
 	}
 	config := bench.Config{
 		Workload: l.workload, Clients: l.clients, Warmup: t.o.warmup, Duration: t.o.duration, Seed: 1, ScanItems: cmp.Or(l.items, 100),

@@ -31,6 +31,7 @@ type load struct {
 	data     data
 	items    int  // of a scan; 0 = 100
 	updates  bool // puts compare the key's revision first
+	pages    bool // scans are the next page of a list of all its data
 	watches  int  // if there are any, their events count, not the puts
 	thorough bool // left out by -quick
 }
@@ -125,5 +126,9 @@ func portSuite(o options) suite {
 		shared.name, shared.shared = l.name+", shared connections", true
 		s.loads = append(s.loads, l, shared)
 	}
+	s.loads = append(s.loads, load{
+		name: "pages of 500 from 50,000 objects, three endpoints", workload: workload("scan"), clients: 1, shared: true, items: 500, pages: true,
+		data: data{prefix: "registry/", keys: 50_000, valueBytes: 2 << 10},
+	})
 	return s
 }

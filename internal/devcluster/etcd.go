@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // etcdKeyspace is the keyspace that Options.EtcdPort serves. Its prefix is its name and a slash.
@@ -21,7 +22,8 @@ func (o Options) etcdArgs(node int) []string {
 	return []string{"--etcd-listen", etcdKeyspace + "=" + o.etcdAddress(node)}
 }
 
-// openEtcd creates the keyspace for etcd's clients, if they are to be served and it is missing.
+// openEtcd creates the keyspace for etcd's clients, if they are to be served and it is missing. It
+// returns when all nodes serve it.
 func (d *supervisor) openEtcd(ctx context.Context) error {
 	if d.o.EtcdPort == 0 {
 		return nil
@@ -47,6 +49,31 @@ func (d *supervisor) openEtcd(ctx context.Context) error {
 		why, _ := io.ReadAll(resp.Body)
 		return fmt.Errorf("create the keyspace %s: %s", etcdKeyspace, why)
 	}
-	fmt.Fprintf(d.stdout, "etcd's API: %s\n", d.o.etcdAddress(d.live()[0]))
+	for _, node := range d.live() {
+		if err := d.awaitEtcd(ctx, node); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+// awaitEtcd waits until a node serves the keyspace. It learns of it a moment after the one that has created it.
+func (d *supervisor) awaitEtcd(ctx context.Context, node int) error {
+	scheme, _, _ := strings.Cut(d.cluster.Endpoint(node), ":")
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+d.o.etcdAddress(node)+"/health", nil)
+	if err != nil {
+		return err
+	}
+	for {
+		if resp, err := (&http.Transport{TLSClientConfig: d.trust, DisableKeepAlives: true}).RoundTrip(req); err == nil {
+			if _ = resp.Body.Close(); resp.StatusCode == http.StatusOK {
+				return nil
+			}
+		}
+		select {
+		case <-time.After(20 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("node %d does not serve etcd's API at %s: %w", node, d.o.etcdAddress(node), ctx.Err())
+		}
+	}
 }

@@ -179,6 +179,9 @@ func (d *supervisor) run(ctx context.Context) error {
 		return err
 	}
 	summary, err := d.waitReady(ctx)
+	if err == nil {
+		err = d.openEtcd(ctx)
+	}
 	if ctx.Err() != nil {
 		return nil // stopped while it was starting
 	}
@@ -190,8 +193,8 @@ func (d *supervisor) run(ctx context.Context) error {
 	if d.o.Delay > 0 {
 		fmt.Fprintf(d.stdout, "a round trip between zones takes %s\n", d.o.Delay)
 	}
-	if err := d.openEtcd(ctx); err != nil {
-		return err
+	if d.o.EtcdPort != 0 {
+		fmt.Fprintf(d.stdout, "etcd's API: %s\n", d.o.etcdAddress(d.live()[0]))
 	}
 	d.printTrust()
 	d.showToken()

@@ -20,34 +20,86 @@ import (
 type call struct {
 	gateway.Request
 	s      *Server
+	life   context.Context // ends when the client has left, or the leader that it requires
 	prefix []byte
 	quota  int64
 }
 
 // serve runs do as a request that the gateway has admitted, and returns etcd's error.
 func serve[R any](ctx context.Context, s *Server, op kv.ClientOp, do func(*call) (R, error)) (R, error) {
-	return serveAs(ctx, s, gateway.Info{Need: gateway.NeedKeys, Op: op}, tokenOf(ctx), do)
+	return serveAs(ctx, s, gateway.Info{Need: gateway.NeedKeys, Op: op, Patient: true}, tokenOf(ctx), do)
+}
+
+// serveStream is serve for a stream that lasts. It may begin while the node is cut off from the tokens, so do
+// must ask StillAllowed before it reaches keys.
+func serveStream(ctx context.Context, s *Server, do func(*call) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	info := gateway.Info{Class: gateway.ClassSession, Need: gateway.NeedLastToken}
+	_, err := serveAs(ctx, s, info, tokenOf(ctx), func(c *call) (none struct{}, err error) { return none, do(c) })
+	return err
 }
 
 func serveAs[R any](ctx context.Context, s *Server, info gateway.Info, token string, do func(*call) (R, error)) (resp R, err error) {
-	c := &call{s: s}
-	client := clientOf(ctx)
-	info.Place, info.Started = client.place, time.Now()
-	s.opts.Gateway.Begin(ctx, &c.Request, info)
-	c.TokenOfCertificate(client.commonName)
-	var noToken error
-	if token == "" {
-		noToken = errNoToken
+	needsLeader := requiresLeader(ctx)
+	if needsLeader {
+		led := &s.leader.calls
+		if !led.holds() {
+			return resp, rpctypes.ErrGRPCNoLeader
+		}
+		if info.Class == gateway.ClassSession {
+			led = &s.leader.streams
+		}
+		var cancel func()
+		ctx, cancel = led.bound(ctx)
+		defer cancel()
 	}
-	if err = c.Admit(token, noToken); err == nil {
-		c.Start(0) // a shorter deadline of the client's ends ctx
+	c := &call{s: s}
+	if err = c.admit(ctx, info, token); err == nil {
 		err = c.open()
 	}
 	if err == nil {
 		resp, err = do(c)
 	}
-	c.End(codeOf(err))
+	code, outcome := codeOf(err)
+	c.End(code, outcome)
+	switch {
+	case err == nil:
+		return resp, nil
+	case context.Cause(ctx) == rpctypes.ErrGRPCNoLeader && outcome != kv.OutcomeUnknown:
+		return resp, rpctypes.ErrGRPCNoLeader
+	case info.Need == gateway.NeedLastToken && !needsLeader:
+		return resp, streamError(err)
+	}
 	return resp, etcdError(err)
+}
+
+// admit begins the request at the gateway. The caller must call End.
+func (c *call) admit(ctx context.Context, info gateway.Info, token string) error {
+	client := clientOf(ctx)
+	c.life, info.Place, info.Started = ctx, client.place, time.Now()
+	c.s.opts.Gateway.Begin(ctx, &c.Request, info)
+	c.TokenOfCertificate(client.commonName)
+	var noToken error
+	if token == "" {
+		noToken = errNoToken
+	}
+	if err := c.Admit(token, noToken); err != nil {
+		return err
+	}
+	c.Start(0) // a shorter deadline of the client's ends ctx
+	return nil
+}
+
+// patiently runs reads again while the node has no room for what they return.
+func patiently[R any](c *call, read func() (R, error)) (resp R, err error) {
+	err = gateway.Patiently(c.Context(), func() (err error) {
+		if resp, err = read(); err != nil {
+			c.DropRange()
+		}
+		return err
+	})
+	return resp, err
 }
 
 func tokenOf(ctx context.Context) string {
@@ -59,8 +111,9 @@ func tokenOf(ctx context.Context) string {
 	return ""
 }
 
-// header returns the header of a response. Clients only check that the term never falls.
+// header returns the header of a response, which shows a revision. Clients only check that the term never falls.
 func (s *Server) header(revision int64) *pb.ResponseHeader {
+	s.shown.raise(&s.shown.revision, revision)
 	cluster := xxhash.Sum64String(s.opts.Cluster() + s.opts.Keyspace)
 	return &pb.ResponseHeader{ClusterId: cluster, MemberId: s.member, Revision: revision, RaftTerm: 1}
 }

@@ -6,6 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/quorate-db/quorate/kv"
 )
@@ -28,6 +30,9 @@ func checkTxn(t *pb.TxnRequest, left *int) error {
 	for _, c := range t.GetCompare() {
 		if len(c.GetKey()) == 0 {
 			return rpctypes.ErrGRPCEmptyKey
+		}
+		if targets[c.Target] == 0 || relations[c.Result] == 0 {
+			return status.Error(codes.InvalidArgument, "quorate: a comparison has an unknown target or result")
 		}
 	}
 	for _, op := range slices.Concat(t.GetSuccess(), t.GetFailure()) {

@@ -14,42 +14,40 @@ import (
 // etcdVersion is the release whose API is served. Clients choose features by it.
 const etcdVersion = "3.7.0"
 
-// serveOpenly serves a request that etcd answers without a token.
-func serveOpenly[R any](ctx context.Context, s *Server, do func(*call) (R, error)) (R, error) {
-	return serveAs(ctx, s, gateway.Info{Class: gateway.ClassProbe, Need: gateway.NeedNothing}, "", do)
-}
-
-// probe returns an error unless the keyspace can be read.
-func (s *Server) probe(ctx context.Context) error {
-	_, err := serveOpenly(ctx, s, (*call).state)
-	return err
-}
-
 // MemberList lists the nodes that serve the keyspace.
 func (s *Server) MemberList(ctx context.Context, _ *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	return serveAs(ctx, s, gateway.Info{Class: gateway.ClassControl, Need: gateway.NeedNothing}, tokenOf(ctx), func(*call) (*pb.MemberListResponse, error) {
+	return serveAs(ctx, s, gateway.Info{Class: gateway.ClassControl, Need: gateway.NeedNothing, Patient: true}, tokenOf(ctx), func(*call) (*pb.MemberListResponse, error) {
 		resp := &pb.MemberListResponse{Header: s.header(0)}
 		for _, m := range s.opts.Members(ctx) {
-			resp.Members = append(resp.Members, &pb.Member{ID: uint64(m.ID), Name: m.Name, ClientURLs: []string{m.URL}})
+			resp.Members = append(resp.Members, &pb.Member{ID: uint64(m.ID), Name: m.Name, PeerURLs: []string{m.PeerURL}, ClientURLs: []string{m.URL}})
 		}
 		return resp, nil
 	})
 }
 
-// Status describes the keyspace and its shard.
+// Status describes the keyspace and its shard, also without a leader.
 func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	return serve(ctx, s, "", func(c *call) (*pb.StatusResponse, error) {
-		now, err := c.state()
+	info := gateway.Info{Class: gateway.ClassControl, Need: gateway.NeedLastToken, Patient: true}
+	return serveAs(ctx, s, info, tokenOf(ctx), func(c *call) (*pb.StatusResponse, error) {
+		now, leader, err := c.latestState()
 		if err != nil {
 			return nil, err
 		}
 		resp := &pb.StatusResponse{
-			Header: s.header(now.revision), Version: etcdVersion, StorageVersion: etcdVersion, Leader: uint64(now.leader),
-			DbSize: now.bytes, DbSizeInUse: now.bytes, DbSizeQuota: c.quota,
-			RaftTerm: 1, RaftIndex: uint64(now.revision), RaftAppliedIndex: uint64(now.revision),
+			Header: s.header(now.Revision), Version: etcdVersion, StorageVersion: etcdVersion, Leader: uint64(leader),
+			DbSize: now.RetainedBytes, DbSizeInUse: now.RetainedBytes, DbSizeQuota: c.quota,
+			RaftTerm: 1, RaftIndex: uint64(now.Revision), RaftAppliedIndex: uint64(now.Revision),
+		}
+		if leader == 0 {
+			resp.Errors = []string{rpctypes.ErrNoLeader.Error()}
 		}
 		return resp, nil
 	})
+}
+
+// Snapshot says what to use instead.
+func (s *Server) Snapshot(*pb.SnapshotRequest, pb.Maintenance_SnapshotServer) error {
+	return status.Error(codes.Unimplemented, "quorate: there are no snapshots in etcd's format: use 'quorate backup', which includes keyspaces")
 }
 
 // Alarm reports that there is none: a keyspace at its quota accepts writes again once it has room.
@@ -75,7 +73,7 @@ func (s *Server) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*
 	if r.Password == "" { // a certificate does not count here
 		return nil, rpctypes.ErrGRPCAuthFailed
 	}
-	resp, err := serveAs(ctx, s, gateway.Info{Class: gateway.ClassControl, Need: gateway.NeedToken}, r.Password, func(*call) (*pb.AuthenticateResponse, error) {
+	resp, err := serveAs(ctx, s, gateway.Info{Class: gateway.ClassControl, Need: gateway.NeedLastToken, Patient: true}, r.Password, func(*call) (*pb.AuthenticateResponse, error) {
 		return &pb.AuthenticateResponse{Header: s.header(0), Token: r.Password}, nil
 	})
 	if err == rpctypes.ErrGRPCInvalidAuthToken {

@@ -1,12 +1,14 @@
 package etcdapi
 
 import (
+	"context"
 	"errors"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -66,6 +68,31 @@ func etcdError(err error) error {
 	default:
 		return status.Error(codes.Internal, "quorate: "+e.Error())
 	}
+}
+
+// streamError is etcdError for a stream that requires no leader, and for what clients call before they open
+// one. clientv3 opens it again only after an error with the code Unavailable that is not one of etcd's.
+func streamError(err error) error {
+	var refusal *gateway.Refusal
+	tooFast := errors.As(err, &refusal) && refusal.RetrySeconds > 0
+	if known := etcdError(err); !tooFast && known != rpctypes.ErrGRPCNoLeader && known != rpctypes.ErrGRPCTimeout {
+		return known
+	}
+	return status.Error(codes.Unavailable, "quorate: "+kv.AsError(err).Detail)
+}
+
+func isCompacted(err error) bool {
+	code, _ := codeOf(err)
+	return code == kv.CodeVersionTooOld || code == kv.CodeCursorExpired
+}
+
+// isFailure reports whether an error is the cluster's, and not the request's or its client's.
+func isFailure(err error) bool {
+	switch code, _ := codeOf(err); code {
+	case kv.CodeUnavailable, kv.CodeTimeout, kv.CodeOutcomeUnknown, kv.CodeOverloaded:
+		return !errors.Is(err, context.Canceled)
+	}
+	return false
 }
 
 // codeOf returns how an error counts in metrics. One of etcd's own refuses the request as it stands.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -23,49 +23,32 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// route serves the JSON form of one method.
-type route func(context.Context, *jsonStream) error
+// routes has the method for each path below /v3/.
+var routes = map[string]string{
+	"kv/range": "etcdserverpb.KV/Range", "kv/put": "etcdserverpb.KV/Put", "kv/deleterange": "etcdserverpb.KV/DeleteRange",
+	"kv/txn": "etcdserverpb.KV/Txn", "kv/compaction": "etcdserverpb.KV/Compact", "watch": "etcdserverpb.Watch/Watch",
 
-func (s *Server) jsonRoutes() map[string]route {
-	return map[string]route{
-		"kv/range": unary(s.Range), "kv/put": unary(s.Put), "kv/deleterange": unary(s.DeleteRange),
-		"kv/txn": unary(s.Txn), "kv/compaction": unary(s.Compact),
-		"lease/grant": unary(s.LeaseGrant), "lease/revoke": unary(s.LeaseRevoke), "kv/lease/revoke": unary(s.LeaseRevoke),
-		"lease/timetolive": unary(s.LeaseTimeToLive), "kv/lease/timetolive": unary(s.LeaseTimeToLive),
-		"lease/leases": unary(s.LeaseLeases), "kv/lease/leases": unary(s.LeaseLeases),
-		"cluster/member/list": unary(s.MemberList), "maintenance/status": unary(s.Status),
-		"maintenance/alarm": unary(s.Alarm), "maintenance/defragment": unary(s.Defragment),
-		"auth/authenticate": unary(s.Authenticate), "auth/status": unary(s.AuthStatus),
-		"lease/keepalive": func(ctx context.Context, j *jsonStream) error {
-			return s.keepAlive(ctx, receiver[pb.LeaseKeepAliveRequest](j), func(r *pb.LeaseKeepAliveResponse) error { return j.result(r) })
-		},
-		"watch": func(ctx context.Context, j *jsonStream) error {
-			return s.watch(ctx, receiver[pb.WatchRequest](j), func(r *pb.WatchResponse) error { return j.result(r) }, true)
-		},
-	}
+	"lease/grant": "etcdserverpb.Lease/LeaseGrant", "lease/keepalive": "etcdserverpb.Lease/LeaseKeepAlive",
+	"lease/revoke": "etcdserverpb.Lease/LeaseRevoke", "kv/lease/revoke": "etcdserverpb.Lease/LeaseRevoke",
+	"lease/timetolive": "etcdserverpb.Lease/LeaseTimeToLive", "kv/lease/timetolive": "etcdserverpb.Lease/LeaseTimeToLive",
+	"lease/leases": "etcdserverpb.Lease/LeaseLeases", "kv/lease/leases": "etcdserverpb.Lease/LeaseLeases",
+
+	"cluster/member/list": "etcdserverpb.Cluster/MemberList", "maintenance/status": "etcdserverpb.Maintenance/Status",
+	"maintenance/alarm": "etcdserverpb.Maintenance/Alarm", "maintenance/defragment": "etcdserverpb.Maintenance/Defragment",
+	"maintenance/snapshot": "etcdserverpb.Maintenance/Snapshot",
+	"auth/authenticate":    "etcdserverpb.Auth/Authenticate", "auth/status": "etcdserverpb.Auth/AuthStatus",
+
+	"lock/lock": "v3lockpb.Lock/Lock", "lock/unlock": "v3lockpb.Lock/Unlock",
+	"election/campaign": "v3electionpb.Election/Campaign", "election/proclaim": "v3electionpb.Election/Proclaim",
+	"election/leader": "v3electionpb.Election/Leader", "election/observe": "v3electionpb.Election/Observe",
+	"election/resign": "v3electionpb.Election/Resign",
 }
 
-type message[M any] interface {
-	*M
-	proto.Message
-}
-
-func unary[Q any, P message[Q], R proto.Message](method func(context.Context, P) (R, error)) route {
-	return func(ctx context.Context, j *jsonStream) error {
-		req, err := receiver[Q, P](j)()
-		if err != nil && !errors.Is(err, io.EOF) { // no body is an empty request
-			return err
-		}
-		resp, err := method(ctx, req)
-		if err != nil {
-			return err
-		}
-		return j.write("", resp, "")
-	}
-}
-
-// jsonStream is a request and its response, each a sequence of JSON values.
+// jsonStream is a request and its response, each a sequence of JSON values. It is a grpc.ServerStream, so
+// both protocols have the same handlers.
 type jsonStream struct {
+	ctx     context.Context
+	method  grpc.StreamDesc
 	w       http.ResponseWriter
 	control *http.ResponseController
 	body    *io.LimitedReader
@@ -73,26 +56,57 @@ type jsonStream struct {
 	begun   bool // the status is sent
 }
 
-// receiver returns a function that reads the next message, and fails with io.EOF after the last.
-func receiver[Q any, P message[Q]](j *jsonStream) func() (P, error) {
-	return func() (P, error) {
-		var raw json.RawMessage
-		req := P(new(Q))
-		j.body.N = kv.JSONBodyBytesMax
-		err := j.values.Decode(&raw)
-		switch {
-		case err != nil && j.body.N == 0:
-			return req, rpctypes.ErrGRPCRequestTooLarge
-		case errors.Is(err, io.EOF):
-			return req, io.EOF
-		case err == nil:
-			err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(raw, req)
-		}
-		if err != nil {
-			return req, status.Error(codes.InvalidArgument, err.Error())
-		}
-		return req, nil
+type jsonKey struct{}
+
+// isJSON reports whether a request came as JSON.
+func isJSON(ctx context.Context) bool { return ctx.Value(jsonKey{}) != nil }
+
+func (j *jsonStream) Context() context.Context   { return j.ctx }
+func (*jsonStream) SetHeader(metadata.MD) error  { return nil }
+func (*jsonStream) SendHeader(metadata.MD) error { return nil }
+func (*jsonStream) SetTrailer(metadata.MD)       {}
+
+// RecvMsg reads the next message. A stream of requests ends with io.EOF; otherwise no body is an empty request.
+func (j *jsonStream) RecvMsg(m any) error {
+	var raw json.RawMessage
+	j.body.N = kv.JSONBodyBytesMax
+	if !j.method.ClientStreams {
+		_ = j.control.SetReadDeadline(time.Now().Add(kv.RequestTimeoutMax))
+		// net/http notices that a client has left only after the end of the body.
+		defer func() {
+			if _, err := io.Copy(io.Discard, j.body); err == nil && j.body.N > 0 {
+				_ = j.control.SetReadDeadline(time.Time{})
+			}
+		}()
 	}
+	err := j.values.Decode(&raw)
+	switch {
+	case err != nil && j.body.N == 0:
+		return rpctypes.ErrGRPCRequestTooLarge
+	case errors.Is(err, io.EOF) && j.method.ClientStreams:
+		return io.EOF
+	case errors.Is(err, io.EOF):
+		return nil
+	case err == nil:
+		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(raw, m.(proto.Message))
+	}
+	if err != nil {
+		return status.Error(codes.InvalidArgument, err.Error())
+	}
+	return nil
+}
+
+// SendMsg sends the response, or one message of a stream in one chunk.
+func (j *jsonStream) SendMsg(m any) error {
+	if !j.method.ServerStreams {
+		return j.write("", m.(proto.Message), "")
+	}
+	if err := j.write(`{"result":`, m.(proto.Message), "}\n"); err != nil {
+		return err
+	}
+	err := j.control.Flush()
+	_ = j.control.SetWriteDeadline(time.Time{})
+	return err
 }
 
 func (j *jsonStream) write(before string, m proto.Message, after string) error {
@@ -109,16 +123,6 @@ func (j *jsonStream) write(before string, m proto.Message, after string) error {
 	return err
 }
 
-// result sends one message of a stream, in one chunk.
-func (j *jsonStream) result(m proto.Message) error {
-	if err := j.write(`{"result":`, m, "}\n"); err != nil {
-		return err
-	}
-	err := j.control.Flush()
-	_ = j.control.SetWriteDeadline(time.Time{})
-	return err
-}
-
 var httpStatus = map[codes.Code]int{
 	codes.InvalidArgument: 400, codes.FailedPrecondition: 400, codes.OutOfRange: 400, codes.Unauthenticated: 401,
 	codes.PermissionDenied: 403, codes.NotFound: 404, codes.ResourceExhausted: 429, codes.Canceled: 499,
@@ -126,14 +130,14 @@ var httpStatus = map[codes.Code]int{
 }
 
 // fail sends an error with the fields of all of etcd's releases.
-func (j *jsonStream) fail(err error, stream bool) {
+func (j *jsonStream) fail(err error) {
 	st := status.Convert(err)
 	code := httpStatus[st.Code()]
 	if code == 0 {
 		code = http.StatusInternalServerError
 	}
 	body := map[string]any{"code": st.Code(), "message": st.Message(), "error": st.Message()}
-	if stream {
+	if j.method.ServerStreams {
 		body["grpc_code"], body["http_code"], body["http_status"] = st.Code(), code, http.StatusText(code)
 		body = map[string]any{"error": body}
 	}
@@ -147,35 +151,37 @@ func (s *Server) serveJSON(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	j := &jsonStream{w: w, control: http.NewResponseController(w), body: &io.LimitedReader{R: r.Body}}
 	j.values = json.NewDecoder(j.body)
-	version, name, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
-	stream := name == "watch" || name == "lease/keepalive"
+	j.ctx = context.WithValue(metadata.NewIncomingContext(r.Context(), metadataOf(r.Header)), jsonKey{}, true)
+	first, rest, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	var err error
-	switch do := s.routes[name]; {
+	switch {
 	case s.fromForeignPage(r):
 		err = status.Error(codes.PermissionDenied, "quorate: web pages cannot use this port, nor can unknown host names without --auth; see --allow-host")
 	case r.URL.Path == "/version":
 		_, _ = io.WriteString(w, `{"etcdserver":"`+etcdVersion+`","etcdcluster":"`+etcdVersion+`","storage":"`+etcdVersion+`"}`)
-	case r.URL.Path == "/health" || r.URL.Path == "/readyz" || r.URL.Path == "/livez":
+	case r.URL.Path == "/health":
 		s.serveHealth(w, r)
-	case version != "v3" && version != "v3beta":
+	case r.URL.Path == "/metrics":
+		err = s.serveMetrics(j.ctx, w, r)
+	case checks[first] != nil:
+		s.serveChecks(w, r, checks[first], rest)
+	case first != "v3" && first != "v3beta":
 		err = status.Error(codes.NotFound, "Not Found")
-	case do == nil || r.Method != http.MethodPost:
+	case routes[rest] == "" || r.Method != http.MethodPost:
 		err = status.Error(codes.Unimplemented, "quorate: this method is not implemented")
 	default:
-		if stream {
+		if j.method = s.methods[routes[rest]]; j.method.ClientStreams {
 			_ = j.control.EnableFullDuplex()
 			// Ends a read of the body that outlasts the handler.
 			defer func() { _ = j.control.SetReadDeadline(time.Now()) }()
 			if r.ProtoMajor == 1 {
 				w.Header().Set("Connection", "close")
 			}
-		} else {
-			_ = j.control.SetReadDeadline(time.Now().Add(kv.RequestTimeoutMax))
 		}
-		err = do(metadata.NewIncomingContext(r.Context(), metadataOf(r.Header)), j)
+		err = j.method.Handler(s, j)
 	}
 	if err != nil {
-		j.fail(err, stream)
+		j.fail(err)
 	}
 }
 
@@ -200,15 +206,4 @@ func (s *Server) fromForeignPage(r *http.Request) bool {
 	_, err = netip.ParseAddr(host)
 	known := func(name string) bool { return strings.EqualFold(name, host) }
 	return s.opts.Gateway.Open() && err != nil && host != "" && !known("localhost") && !slices.ContainsFunc(s.opts.Hosts, known)
-}
-
-func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
-	health := map[string]string{"health": "true", "reason": ""}
-	if r.URL.Path != "/livez" {
-		if err := s.probe(r.Context()); err != nil {
-			health["health"], health["reason"] = "false", status.Convert(err).Message()
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-	}
-	_ = json.NewEncoder(w).Encode(health)
 }

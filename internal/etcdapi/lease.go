@@ -1,10 +1,13 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"math/rand/v2"
+	"slices"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -41,49 +44,92 @@ func (s *Server) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb
 	})
 }
 
-// LeaseKeepAlive renews a lease for each message.
+// renewalsMax bounds the requests of a stream that are read while earlier ones are served.
+const renewalsMax = 1 << 16
+
+// LeaseKeepAlive answers each request, in their order. It renews the leases of all that have arrived
+// together, and each of them once: clientv3 repeats a request until it is answered.
 func (s *Server) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	return s.keepAlive(stream.Context(), stream.Recv, stream.Send)
+	return serveStream(stream.Context(), s, func(c *call) (err error) {
+		some, last := make(chan []int64, 1), make(chan received[[]int64])
+		go gatherRenewals(c.life, stream, some, last)
+		for err == nil {
+			select {
+			case ids := <-some:
+				err = c.renew(ids, stream.Send)
+			case r := <-last:
+				err = cmp.Or(c.renew(r.message, stream.Send), r.err)
+			case <-s.opts.Gateway.Drained():
+				return rpctypes.ErrGRPCStopped
+			case <-c.life.Done():
+				return rpctypes.ErrGRPCCanceled
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		return err
+	})
 }
 
-func (s *Server) keepAlive(ctx context.Context, recv func() (*pb.LeaseKeepAliveRequest, error), send func(*pb.LeaseKeepAliveResponse) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for requests := receive(ctx, recv); ; {
+// gatherRenewals reads a stream, and adds to the ids in some until they are taken. When it cannot read on,
+// because they are too many or the stream has ended, it waits to hand them over by last.
+func gatherRenewals(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, some chan []int64, last chan<- received[[]int64]) {
+	for err := error(nil); err == nil; {
+		var r *pb.LeaseKeepAliveRequest
+		var ids []int64
+		r, err = stream.Recv()
 		select {
-		case r := <-requests:
-			if errors.Is(r.err, io.EOF) {
-				return nil
-			} else if r.err != nil {
-				return r.err
-			}
-			resp, err := serve(ctx, s, kv.ClientChange, func(c *call) (*pb.LeaseKeepAliveResponse, error) { return c.renew(r.message.ID) })
-			if err == nil {
-				err = send(resp)
-			}
-			if err != nil {
-				return err
-			}
-		case <-s.opts.Gateway.Drained():
-			return rpctypes.ErrGRPCStopped
+		case ids = <-some:
+		default:
+		}
+		if err == nil {
+			ids = append(ids, r.ID)
+		}
+		if err == nil && len(ids) < renewalsMax {
+			some <- ids
+			continue
+		}
+		select {
+		case last <- received[[]int64]{ids, err}:
 		case <-ctx.Done():
-			return rpctypes.ErrGRPCCanceled
+			return
 		}
 	}
 }
 
-// renew answers with a TTL of 0 if there is no such lease.
-func (c *call) renew(id int64) (*pb.LeaseKeepAliveResponse, error) {
-	if id != 0 {
-		res, err := c.applyOne(&kvpb.Op{Kind: kvpb.OpKind_OP_RENEW, Lease: id})
-		if err == nil {
-			return &pb.LeaseKeepAliveResponse{Header: c.s.header(res.Revision), ID: id, TTL: res.Ops[0].Lease.GetTtlMs() / 1000}, nil
-		} else if kv.ReasonOf(err) != kvpb.Reason_REASON_LEASE_NOT_FOUND {
-			return nil, err
+// renew renews leases, and sends a response for each id. Its TTL is 0 if there is no such lease. One that
+// fails does not keep the others from being answered.
+func (c *call) renew(ids []int64, send func(*pb.LeaseKeepAliveResponse) error) (failure error) {
+	if err := c.StillAllowed(); err != nil || len(ids) == 0 {
+		return err
+	}
+	c.Renew()
+	distinct := slices.Compact(slices.Sorted(slices.Values(ids)))
+	distinct = slices.DeleteFunc(distinct, func(id int64) bool { return id == 0 })
+	results, err := c.RenewLeases(c.s.opts.Keyspace, c.prefix, distinct)
+	if err != nil {
+		return err
+	}
+	revision := sync.OnceValues(func() (int64, error) {
+		now, err := c.knownState()
+		return now.GetRevision(), err
+	})
+	for _, id := range ids {
+		var at, ttl int64
+		if i, ok := slices.BinarySearch(distinct, id); !ok || kv.ReasonOf(results[i].Err) == kvpb.Reason_REASON_LEASE_NOT_FOUND {
+			at, err = revision()
+		} else if err = results[i].Err; err == nil {
+			res := results[i].Written.Result
+			at, ttl = res.Revision, res.Ops[0].Lease.GetTtlMs()/1000
+		}
+		if err != nil {
+			failure = cmp.Or(failure, err)
+		} else if err := send(&pb.LeaseKeepAliveResponse{Header: c.s.header(at), ID: id, TTL: ttl}); err != nil {
+			return err
 		}
 	}
-	now, err := c.state()
-	return &pb.LeaseKeepAliveResponse{Header: c.s.header(now.revision), ID: id}, err
+	return failure
 }
 
 // LeaseTimeToLive describes a lease. Its TTL is -1 if there is none.

@@ -25,6 +25,14 @@ type client struct {
 	net.Addr
 	place      *gateway.Place
 	commonName string // of its certificate; the node asks for one only if it verifies it
+	socket     net.Conn
+}
+
+// disconnect closes the client's connection.
+func (c client) disconnect() {
+	if c.socket != nil {
+		_ = c.socket.Close()
+	}
 }
 
 type clientKey struct{}
@@ -79,7 +87,7 @@ func (s *Server) accept(l net.Listener, toGRPC, toHTTP *queue) {
 			_ = socket.Close()
 		default:
 			greeting.Go(func() {
-				c, onlyGRPC, err := s.greet(&conn{Conn: socket, client: client{Addr: socket.RemoteAddr(), place: g.PlaceOf(socket)}, gateway: g})
+				c, onlyGRPC, err := s.greet(&conn{Conn: socket, client: client{Addr: socket.RemoteAddr(), place: g.PlaceOf(socket), socket: socket}, gateway: g})
 				switch {
 				case err != nil:
 					_ = c.Close()

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"math"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/quorate-db/quorate/kv"
 )
@@ -24,13 +26,17 @@ func (s *Server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespon
 		if err := checkRange(r); err != nil {
 			return nil, err
 		}
-		v := &view{revision: r.Revision, stale: r.Serializable}
-		resp, err := c.readRange(r, v, nil)
-		if err == nil {
-			resp.Header = s.header(v.current)
-		}
-		return resp, err
+		return patiently(c, func() (*pb.RangeResponse, error) { return c.wholeRange(r) })
 	})
+}
+
+func (c *call) wholeRange(r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	v := &view{revision: r.Revision, stale: r.Serializable}
+	resp, err := c.readRange(r, v, nil)
+	if err == nil {
+		resp.Header = c.s.header(v.current)
+	}
+	return resp, err
 }
 
 // RangeStream reads a range in parts. The last one has the header and the count.
@@ -39,11 +45,12 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 		if err := checkRange(r); err != nil {
 			return none, err
 		}
-		if sorted(r) || filtered(r) {
-			return none, status.Error(codes.Unimplemented, "RangeStream supports neither sorting nor filters")
+		if filtered(r) {
+			return none, status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
+		} else if sorted(r) && r.SortOrder != pb.RangeRequest_NONE {
+			return none, status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 		}
-		v := &view{revision: r.Revision, stale: r.Serializable}
-		last, err := c.readRange(r, v, func(kvs []*mvccpb.KeyValue) error {
+		last, err := c.streamRange(r, func(kvs []*mvccpb.KeyValue) error {
 			err := stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: kvs}})
 			c.Renew()
 			return cmp.Or(err, c.StillAllowed())
@@ -51,10 +58,29 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 		if err != nil {
 			return none, err
 		}
-		last.Header = s.header(v.current)
 		return none, stream.Send(&pb.RangeStreamResponse{RangeResponse: last})
 	})
 	return err
+}
+
+// streamRange passes the first parts of a range to send, and returns the last one.
+func (c *call) streamRange(r *pb.RangeRequest, send func([]*mvccpb.KeyValue) error) (*pb.RangeResponse, error) {
+	if !sorted(r) {
+		v := &view{revision: r.Revision, stale: r.Serializable}
+		last, err := c.readRange(r, v, send)
+		if err == nil {
+			last.Header = c.s.header(v.current)
+		}
+		return last, err
+	}
+	last, err := patiently(c, func() (*pb.RangeResponse, error) { return c.wholeRange(r) })
+	for i, size := 0, 0; err == nil && i < len(last.Kvs); i++ {
+		if size += proto.Size(last.Kvs[i]); size > pageBytes && i > 0 {
+			err = send(last.Kvs[:i])
+			last.Kvs, i, size = last.Kvs[i:], -1, 0
+		}
+	}
+	return last, err
 }
 
 func sorted(r *pb.RangeRequest) bool {
@@ -70,20 +96,21 @@ func needsValues(r *pb.RangeRequest) bool {
 }
 
 // readRange returns the response to r without its header. If send is not nil, it gets all pages but the last.
-func (c *call) readRange(r *pb.RangeRequest, v *view, send func([]*mvccpb.KeyValue) error) (_ *pb.RangeResponse, err error) {
-	resp, rest := &pb.RangeResponse{}, c.span(r.Key, r.RangeEnd)
+func (c *call) readRange(r *pb.RangeRequest, v *view, send func([]*mvccpb.KeyValue) error) (*pb.RangeResponse, error) {
+	resp, keys := &pb.RangeResponse{}, c.span(r.Key, r.RangeEnd)
 	if r.CountOnly {
-		resp.Count, err = c.count(rest, v)
+		got, err := c.page(keys, v, paging{count: true})
+		resp.Count = got.count
 		return resp, err
 	}
-	all, whole := rest, r.Limit <= 0 || sorted(r) || filtered(r)
-	for more := true; more; {
-		if !whole && resp.Count == r.Limit {
-			n, err := c.countRest(all, rest, resp.Count, append(c.key(resp.Kvs[len(resp.Kvs)-1].Key), 0), v)
-			resp.Count, resp.More = resp.Count+n, n > 0
-			arrange(r, resp)
-			return resp, err
-		}
+	// Only the order of the keys lets the shard stop at the limit.
+	limited := r.Limit > 0 && r.SortTarget == pb.RangeRequest_KEY && !filtered(r)
+	p := paging{limit: math.MaxInt64, values: needsValues(r)}
+	if limited {
+		p.limit, p.count, p.reverse = r.Limit, true, sorted(r)
+	}
+	read := func() (page, error) { return c.page(keys, v, p) }
+	for more := true; more && p.limit > 0; p.count = false {
 		if send != nil && len(resp.Kvs) > 0 {
 			arrange(r, resp)
 			if err := send(resp.Kvs); err != nil {
@@ -92,17 +119,24 @@ func (c *call) readRange(r *pb.RangeRequest, v *view, send func([]*mvccpb.KeyVal
 			resp.Kvs = nil
 			c.DropRange()
 		}
-		limit := int64(kv.ScanItemsMax)
-		if !whole {
-			limit = min(limit, r.Limit-resp.Count)
+		got, err := read()
+		if send != nil && err != nil && kv.CodeOf(err) == kv.CodeOverloaded { // a stream cannot begin again
+			got, err = patiently(c, read)
 		}
-		kvs, resume, err := c.page(rest, v, int(limit), needsValues(r))
 		if err != nil {
 			return nil, err
 		}
-		resp.Kvs = append(resp.Kvs, kvs...)
-		resp.Count += int64(len(kvs))
-		rest.Start, more = resume, resume != nil
+		if resp.Kvs == nil {
+			resp.Kvs = got.kvs
+		} else {
+			resp.Kvs = append(resp.Kvs, got.kvs...)
+		}
+		if p.count {
+			resp.Count, resp.More = got.count, got.count > r.Limit
+		} else if !limited {
+			resp.Count += int64(len(got.kvs))
+		}
+		keys, more, p.limit = got.rest, got.more, p.limit-int64(len(got.kvs))
 	}
 	arrange(r, resp)
 	return resp, nil

@@ -12,6 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	_ "google.golang.org/grpc/encoding/gzip" // for clients that compress
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
@@ -25,19 +26,22 @@ type Options struct {
 	Gateway  *gateway.Gateway
 	Keyspace string // its name; it need not exist yet
 	Find     func(name string) (kv.KeyspaceInfo, bool)
-	Members  func(context.Context) []Member
-	Self     kv.NodeID
-	Cluster  func() string // the cluster's id
-	TLS      *tls.Config   // nil: no encryption
+	// Leader returns the leader of a shard according to this node's replica, 0 if there is none. It is cheap.
+	Leader  func(kv.ShardID) kv.NodeID
+	Members func(context.Context) []Member
+	Self    kv.NodeID
+	Cluster func() string // the cluster's id
+	TLS     *tls.Config   // nil: no encryption
 	// Hosts are the names, beside addresses and localhost, that JSON requests may use on a node without tokens.
-	Hosts  []string
-	Logger *slog.Logger
+	Hosts       []string
+	NodeMetrics *NodeMetrics // may be nil
+	Logger      *slog.Logger
 }
 
 // Member is a node that serves the keyspace.
 type Member struct {
-	ID        kv.NodeID
-	Name, URL string
+	ID                 kv.NodeID
+	Name, URL, PeerURL string
 }
 
 // Server serves one keyspace on one port.
@@ -50,14 +54,17 @@ type Server struct {
 	pb.UnimplementedMaintenanceServer
 	pb.UnimplementedAuthServer
 
-	opts   Options
-	member uint64
-	counts counts
+	opts    Options
+	member  uint64
+	leader  leadership
+	shown   shown
+	feeds   feeds
+	metrics *metrics
 
 	grpc    *grpc.Server
 	http    *http.Server
-	viaHTTP *grpc.Server // for gRPC clients that also offer HTTP/1.1; it is slower
-	routes  map[string]route
+	viaHTTP *grpc.Server               // for gRPC clients that also offer HTTP/1.1; it is slower
+	methods map[string]grpc.StreamDesc // by SERVICE/METHOD
 
 	life context.Context // ends with Shutdown
 	end  context.CancelFunc
@@ -66,21 +73,35 @@ type Server struct {
 const (
 	// requestBytesMax bounds a request. etcd's default is 1.5 MiB.
 	requestBytesMax = kv.CommandBytesMax
-	streamsMax      = kv.RequestsPerClientMax + kv.WatchesPerClientMax // of a connection
+	// streamsMax bounds the calls of a connection; its client holds back the others. The calls that last
+	// cannot fill it, and the gateway lets all others wait.
+	streamsMax = gateway.WaitingPerClientMax
 	// workers is how many goroutines are kept for requests, which then need not grow a stack.
 	workers = 64
-	// windowBytes is fixed, because gRPC would otherwise measure the connection with a ping for each request.
-	windowBytes = 1 << 20
+	// The windows are fixed, because gRPC would otherwise measure the connection with a ping for each request.
+	// streamWindowBytes is what a request that waits may hold; gRPC widens it for one that is being read.
+	streamWindowBytes = 64 << 10
+	connWindowBytes   = 4 << 20
 )
 
 // New returns a Server. The caller must call Serve and Shutdown.
 func New(opts Options) *Server {
 	s := &Server{opts: opts, member: uint64(opts.Self)}
 	s.life, s.end = context.WithCancel(context.Background())
-	s.routes, s.viaHTTP = s.jsonRoutes(), s.newGRPC()
-	s.grpc = s.newGRPC(
+	s.metrics, s.shown.rose = newMetrics(s), make(chan struct{}, 1)
+	s.leader.calls.set(true)
+	s.leader.streams.set(true)
+	services := s.services()
+	s.methods = map[string]grpc.StreamDesc{}
+	for _, service := range services {
+		for _, m := range service.Streams {
+			s.methods[service.ServiceName+"/"+m.StreamName] = m
+		}
+	}
+	s.viaHTTP = s.newGRPC(services)
+	s.grpc = s.newGRPC(services,
 		grpc.MaxConcurrentStreams(streamsMax), grpc.MaxHeaderListSize(kv.HeaderBytesMax), grpc.NumStreamWorkers(workers),
-		grpc.StaticStreamWindowSize(windowBytes), grpc.StaticConnWindowSize(4*windowBytes), grpc.ConnectionTimeout(kv.RequestTimeoutDefault),
+		grpc.StaticStreamWindowSize(streamWindowBytes), grpc.StaticConnWindowSize(connWindowBytes), grpc.ConnectionTimeout(kv.RequestTimeoutDefault),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 	)
@@ -96,14 +117,11 @@ func New(opts Options) *Server {
 	return s
 }
 
-func (s *Server) newGRPC(options ...grpc.ServerOption) *grpc.Server {
+func (s *Server) newGRPC(services []*grpc.ServiceDesc, options ...grpc.ServerOption) *grpc.Server {
 	g := grpc.NewServer(append(options, grpc.MaxRecvMsgSize(requestBytesMax))...)
-	pb.RegisterKVServer(g, s)
-	pb.RegisterWatchServer(g, s)
-	pb.RegisterLeaseServer(g, s)
-	pb.RegisterClusterServer(g, s)
-	pb.RegisterMaintenanceServer(g, s)
-	pb.RegisterAuthServer(g, s)
+	for _, service := range services {
+		g.RegisterService(service, s)
+	}
 	healthpb.RegisterHealthServer(g, health.NewServer())
 	return g
 }
@@ -124,6 +142,8 @@ func (s *Server) Serve(l net.Listener) {
 	// They fail only when their queues are closed.
 	servers.Go(func() { _ = s.grpc.Serve(toGRPC) })
 	servers.Go(func() { _ = s.http.Serve(toHTTP) })
+	servers.Go(s.followLeader)
+	servers.Go(s.catchUp)
 	s.accept(l, toGRPC, toHTTP)
 	servers.Wait()
 }

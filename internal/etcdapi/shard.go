@@ -2,11 +2,10 @@ package etcdapi
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"iter"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
@@ -23,21 +22,46 @@ func (c *call) open() error {
 	return nil
 }
 
-// state is the present of a keyspace.
-type state struct {
-	revision, compacted, bytes int64
-	leader                     kv.NodeID
+// stillOpen returns an error if the keyspace of a stream was dropped or is being loaded again.
+func (c *call) stillOpen() error {
+	info, ok := c.s.opts.Find(c.s.opts.Keyspace)
+	if !ok || !bytes.Equal(info.Prefix, c.prefix) || info.Wanted.GetStage() != kvpb.KeyspaceStage_STAGE_OPEN {
+		return kv.Refused(kvpb.Reason_REASON_NOT_OPEN, kv.OutcomeNone, "")
+	}
+	return nil
 }
 
-func (c *call) state() (state, error) {
-	served, err := c.look(c.Context(), 0)
-	k := served.Keyspace
-	return state{k.GetRevision(), k.GetCompactedRevision(), k.GetRetainedBytes(), served.Node}, err
+// look reads the keyspace's status, and the version of opts.AtRevision.
+func (s *Server) look(ctx context.Context, prefix []byte, opts kv.ReadOptions) (kv.Served, error) {
+	opts.Keyspace = s.opts.Keyspace
+	_, served, err := s.opts.Gateway.ReadUnchecked(ctx, prefix, &kvpb.ReadRequest{}, opts)
+	return served, err
 }
 
-// look reads the keyspace's status, and the version of a revision unless that is 0.
-func (c *call) look(ctx context.Context, revision int64) (kv.Served, error) {
-	return c.StatusUnchecked(ctx, c.prefix, kv.ReadOptions{Keyspace: c.s.opts.Keyspace, AtRevision: revision})
+// knownState returns the keyspace's status as far as this node knows it. It needs no leader.
+func (c *call) knownState() (*kvpb.KeyspaceStatus, error) {
+	served, err := c.s.look(c.Context(), c.prefix, kv.ReadOptions{Consistency: kv.Stale})
+	if err != nil {
+		return nil, err
+	}
+	now := served.Keyspace
+	now.Revision = max(now.Revision, c.s.shown.revision.Load())
+	now.CompactedRevision = max(now.CompactedRevision, c.s.shown.compacted.Load())
+	return now, nil
+}
+
+// latestState returns the keyspace's present status and its leader, or else knownState and no leader.
+func (c *call) latestState() (*kvpb.KeyspaceStatus, kv.NodeID, error) {
+	if led := &c.s.leader.calls; led.holds() {
+		ctx, cancel := led.bound(c.Context())
+		defer cancel()
+		if served, err := c.s.look(ctx, c.prefix, kv.ReadOptions{}); err == nil || kv.ReasonOf(err) != 0 {
+			return served.Keyspace, served.Node, err
+		}
+		c.Renew()
+	}
+	now, err := c.knownState()
+	return now, 0, err
 }
 
 // view is the state that a range reads. Its first read fixes it for the others.
@@ -45,7 +69,6 @@ type view struct {
 	version  kv.Version // 0 = by revision
 	revision int64      // 0 = the present
 	stale    bool
-	shown    int64 // the revision that is read; 0 if the view began with a version
 	current  int64 // the keyspace's revision at the first read
 }
 
@@ -54,7 +77,7 @@ func (c *call) options(v *view) kv.ReadOptions {
 	if v.version == 0 {
 		o.AtRevision = max(0, v.revision)
 	}
-	if v.stale && v.revision <= 0 && v.current == 0 { // a replica that lags would call a revision future
+	if v.stale || v.version != 0 { // a version reads the same at every replica that has it
 		o.Consistency = kv.Stale
 	}
 	return o
@@ -65,60 +88,81 @@ func (v *view) fix(served kv.Served) {
 		return
 	}
 	v.current = served.Keyspace.GetRevision()
-	if v.version == 0 {
-		v.shown = cmp.Or(max(0, v.revision), v.current)
-	}
 	switch {
 	case v.version != 0:
 	case v.revision > 0:
 		v.version = served.At
-	case served.Locked == 0:
-		v.version = served.LastVersion
 	default:
-		v.revision = v.current
+		v.version = served.LastVersion
 	}
 }
 
-// read answers a request about some keys. Without any, it only checks the view.
-func (c *call) read(keys kv.Span, v *view, req *kvpb.ReadRequest) (resp *kvpb.ReadResponse, err error) {
-	var served kv.Served
-	if empty(keys) {
-		served, err = c.look(c.Context(), max(0, v.revision))
-	} else {
-		resp, served, err = c.ReadKeyspace(c.prefix, req, c.options(v))
+// read answers a request in a view. With a nil request, it only checks the view.
+func (c *call) read(v *view, req *kvpb.ReadRequest) (resp *kvpb.ReadResponse, err error) {
+	opts := c.options(v)
+	if v.stale && opts.AtRevision > 0 && !c.s.leader.calls.holds() { // no leader can say that it exists by now
+		if now, err := c.knownState(); err == nil && opts.AtRevision > now.Revision {
+			return nil, rpctypes.ErrGRPCFutureRev
+		}
 	}
-	v.fix(served)
+	served, err := c.s.shown.readNotBehind(opts, func(opts kv.ReadOptions) (served kv.Served, err error) {
+		if req == nil {
+			return c.s.look(c.Context(), c.prefix, opts)
+		}
+		resp, served, err = c.ReadKeyspace(c.prefix, req, opts)
+		return served, err
+	})
+	if err == nil {
+		v.fix(served)
+	}
 	return resp, err
 }
 
-func (c *call) count(keys kv.Span, v *view) (int64, error) {
-	resp, err := c.read(keys, v, &kvpb.ReadRequest{Count: &kvpb.Count{Start: keys.Start, End: keys.End}})
-	return resp.GetCount(), err
+// pageBytes keeps a part of RangeStream below the 4 MiB that gRPC's clients accept by default.
+const pageBytes = 3 << 20
+
+// paging says what to read of a range.
+type paging struct {
+	limit                  int64 // 0 = no keys
+	values, count, reverse bool
 }
 
-// page reads the first keys of a range. resume is where the others begin, nil if there are none.
-func (c *call) page(keys kv.Span, v *view, limit int, values bool) (kvs []*mvccpb.KeyValue, resume []byte, err error) {
+// page is the first keys of a range.
+type page struct {
+	kvs   []*mvccpb.KeyValue
+	rest  kv.Span
+	more  bool  // rest may have keys
+	count int64 // of the whole range, if that was asked for
+}
+
+func (c *call) page(keys kv.Span, v *view, p paging) (out page, err error) {
 	req := &kvpb.ReadRequest{}
-	if n := len(keys.Start); len(keys.End) == n+1 && keys.End[n] == 0 && bytes.HasPrefix(keys.End, keys.Start) {
+	switch n := len(keys.Start); {
+	case empty(keys):
+		req = nil
+	case n <= kv.KeyBytesMax && len(keys.End) == n+1 && keys.End[n] == 0 && bytes.HasPrefix(keys.End, keys.Start):
 		req.Gets = [][]byte{keys.Start}
-	} else {
-		req.Scan = &kvpb.Scan{Start: keys.Start, End: keys.End, Limit: uint32(limit), LimitBytes: pageBytes, KeysOnly: !values}
-	}
-	resp, err := c.read(keys, v, req)
-	for _, got := range resp.GetGets() {
-		if got.Found {
-			one := c.keyValue(got.Item)
-			one.Key = keys.Start[len(c.prefix):]
-			kvs = append(kvs, one)
+	default:
+		if p.limit > 0 {
+			limit := uint32(min(p.limit, kv.ScanItemsMax))
+			req.Scan = &kvpb.Scan{Start: keys.Start, End: keys.End, Limit: limit, LimitBytes: pageBytes, KeysOnly: !p.values, Reverse: p.reverse}
+		}
+		if p.count {
+			req.Count = &kvpb.Count{Start: keys.Start, End: keys.End}
 		}
 	}
-	for _, item := range resp.GetItems() {
-		kvs = append(kvs, c.keyValue(item))
+	resp, err := c.read(v, req)
+	if err != nil || resp == nil {
+		return out, err
 	}
-	if len(resp.GetResume()) > 0 {
-		resume = resp.Resume
+	if len(resp.Gets) > 0 && resp.Gets[0].Found {
+		resp.Items, resp.Count = []*kvpb.Item{resp.Gets[0].Item}, 1
 	}
-	return kvs, resume, err
+	out = page{kvs: c.keyValues(resp.Items), rest: kv.Span{Start: resp.Resume, End: keys.End}, more: len(resp.Resume) > 0, count: resp.Count}
+	if p.reverse {
+		out.rest = kv.Span{Start: keys.Start, End: resp.Resume}
+	}
+	return out, nil
 }
 
 func (c *call) leases(query *kvpb.LeaseQuery) ([]*kvpb.Lease, kv.Served, error) {
@@ -126,106 +170,36 @@ func (c *call) leases(query *kvpb.LeaseQuery) ([]*kvpb.Lease, kv.Served, error) 
 	return resp.GetLeases(), served, err
 }
 
-// stillOpen returns an error if the keyspace of a stream was dropped or is being loaded again.
-func (c *call) stillOpen() error {
-	info, ok := c.s.opts.Find(c.s.opts.Keyspace)
-	if !ok || !bytes.Equal(info.Prefix, c.prefix) || info.Wanted.GetStage() != kvpb.KeyspaceStage_STAGE_OPEN {
-		return kv.Refused(kvpb.Reason_REASON_NOT_OPEN, kv.OutcomeNone, "")
+func (c *call) keyValues(items []*kvpb.Item) []*mvccpb.KeyValue {
+	slab, out := make([]mvccpb.KeyValue, len(items)), make([]*mvccpb.KeyValue, len(items))
+	for i, it := range items {
+		p := &slab[i]
+		p.Key, p.Value, p.Lease = bytes.TrimPrefix(it.Key, c.prefix), it.Value, it.Lease
+		p.CreateRevision, p.ModRevision, p.Version = it.CreateRevision, it.Revision, it.Writes
+		out[i] = p
 	}
-	return nil
+	return out
 }
 
-// pageBytes keeps a part of RangeStream below the 4 MiB that gRPC's clients accept by default.
-const pageBytes = 3 << 20
-
-func (c *call) keyValue(it *kvpb.Item) *mvccpb.KeyValue {
-	return &mvccpb.KeyValue{
-		Key: bytes.TrimPrefix(it.Key, c.prefix), Value: it.Value,
-		CreateRevision: it.CreateRevision, ModRevision: it.Revision, Version: it.Writes, Lease: it.Lease,
-	}
-}
+func (c *call) keyValue(it *kvpb.Item) *mvccpb.KeyValue { return c.keyValues([]*kvpb.Item{it})[0] }
 
 // apply applies a transaction in the keyspace. A refusal is an error.
 func (c *call) apply(txn *kvpb.Txn) (*kvpb.TxnResult, error) {
 	txn.Keyspace = c.s.opts.Keyspace
-	written, err := c.Txn(txn, gateway.Write{})
+	var written kv.Written
+	err := gateway.Patiently(c.Context(), func() (err error) {
+		written, err = c.Txn(txn, gateway.Write{})
+		return err
+	})
 	switch res := written.Result; {
 	case err != nil:
+		if isFailure(err) {
+			c.s.metrics.proposalsFailed.Inc()
+		}
 		return nil, err
 	case res.Status != kvpb.Status_STATUS_OK:
 		return nil, kv.Refused(res.Reason, kv.OutcomeNotApplied, res.Detail)
 	default:
 		return res, nil
 	}
-}
-
-func isCompacted(err error) bool {
-	code := kv.CodeOf(err)
-	return code == kv.CodeVersionTooOld || code == kv.CodeCursorExpired
-}
-
-// versionAfter returns the version after which the changes after a revision begin.
-func (c *call) versionAfter(ctx context.Context, revision int64) (kv.Version, error) {
-	ctx, cancel := context.WithTimeout(ctx, kv.RequestTimeoutDefault)
-	defer cancel()
-	if revision > 0 {
-		if served, err := c.look(ctx, revision); !isCompacted(err) {
-			return served.At, err
-		}
-	}
-	served, err := c.look(ctx, revision+1) // the changes of the compacted revision itself are kept
-	return served.At - 1, err
-}
-
-// changes returns the keyspace's changes after a revision. It may run beside the call's goroutine.
-func (c *call) changes(ctx context.Context, after int64) iter.Seq[batch] {
-	return func(yield func(batch) bool) {
-		since, err := c.versionAfter(ctx, after)
-		if err != nil {
-			yield(batch{err: err})
-			return
-		}
-		keys := kv.Span{Start: c.prefix, End: kv.PrefixEnd(c.prefix)}
-		for got, err := range c.WatchUnchecked(ctx, kv.WatchRequest{Spans: []kv.Span{keys}, Since: since, Previous: true}) {
-			// Every revision has a change, so the last change tells how far the feed is.
-			b := batch{changes: got.Changes, blocked: got.Waiting != "", err: err}
-			if n := len(got.Changes); n > 0 {
-				if got.Changes[0].Item.Revision > max(after, 1)+1 { // the keyspace has opened anew
-					b = batch{err: kv.Refused(kvpb.Reason_REASON_COMPACTED, kv.OutcomeNone, "")}
-				} else {
-					after = got.Changes[n-1].Item.Revision
-				}
-			}
-			b.through = max(after, 1)
-			if !yield(b) {
-				return
-			}
-		}
-	}
-}
-
-func (c *call) event(change *kvpb.Change) *mvccpb.Event {
-	p := c.keyValue(change.Item)
-	if change.Deleted {
-		return &mvccpb.Event{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{Key: p.Key, ModRevision: p.ModRevision}}
-	}
-	return &mvccpb.Event{Kv: p}
-}
-
-// previous returns what a change has replaced; nil if that was compacted, as in etcd.
-func (c *call) previous(change *kvpb.Change) (*mvccpb.KeyValue, error) {
-	if change.PreviousItem != nil {
-		p := c.keyValue(change.PreviousItem)
-		p.Key = change.Item.Key[len(c.prefix):]
-		return p, nil
-	}
-	c.Renew()
-	defer c.DropRange()
-	kvs, _, err := c.page(kv.KeySpan(change.Item.Key), &view{version: kv.Version(change.Item.Version) - 1}, 1, true)
-	if len(kvs) > 0 {
-		return kvs[0], err
-	} else if isCompacted(err) {
-		err = nil
-	}
-	return nil, err
 }

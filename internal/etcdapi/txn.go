@@ -46,6 +46,9 @@ func (s *Server) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, er
 func (s *Server) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	return serve(ctx, s, "", func(c *call) (*pb.CompactionResponse, error) {
 		res, err := c.applyOne(&kvpb.Op{Kind: kvpb.OpKind_OP_COMPACT, Revision: r.Revision})
+		if err == nil {
+			s.shown.raise(&s.shown.compacted, r.Revision)
+		}
 		return &pb.CompactionResponse{Header: s.header(res.GetRevision())}, err
 	})
 }
@@ -56,13 +59,16 @@ func (c *call) applyOne(op *kvpb.Op) (*kvpb.TxnResult, error) {
 	return c.apply(&kvpb.Txn{Then: []*kvpb.Op{op}})
 }
 
-// txn has the shard compare and write, and then reads what the response needs from the states before
-// and after that.
+// txn has the shard compare, write, and read what is small. It reads what else the response needs from the
+// states before and after that.
 func (s *Server) txn(ctx context.Context, op kv.ClientOp, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	return serve(ctx, s, op, func(c *call) (*pb.TxnResponse, error) {
 		left := kv.OpsMax
 		if err := checkTxn(r, &left); err != nil {
 			return nil, err
+		}
+		if readsOnly(r) {
+			return patiently(c, func() (*pb.TxnResponse, error) { return c.readTxn(r) })
 		}
 		for _, branch := range [][]*pb.RequestOp{r.Success, r.Failure} {
 			if _, err := c.footprintOf(branch); err != nil {
@@ -83,12 +89,14 @@ func (s *Server) txn(ctx context.Context, op kv.ClientOp, r *pb.TxnRequest) (*pb
 		if err != nil {
 			return nil, err
 		}
-		a := answer{call: c, res: res, before: kv.Version(res.CommittedVersion), revision: res.Revision}
-		if res.Revised {
-			a.before--
-			a.revision--
-		}
-		resp, err := a.txn(r, res.Succeeded, res.Ops)
+		resp, err := patiently(c, func() (*pb.TxnResponse, error) {
+			a := answer{call: c, res: res, before: kv.Version(res.CommittedVersion), revision: res.Revision}
+			if res.Revised {
+				a.before--
+				a.revision--
+			}
+			return a.txn(r, res.Succeeded, res.Ops)
+		})
 		if err != nil && res.Revised {
 			return nil, kv.Errorf(kv.CodeOutcomeUnknown, kv.OutcomeUnknown, "read after a write: %w", err)
 		} else if err != nil {
@@ -143,16 +151,24 @@ func (c *call) readable(revision int64) *kvpb.Op {
 	return &kvpb.Op{Kind: kvpb.OpKind_OP_READABLE, Key: c.prefix, Revision: max(0, revision)}
 }
 
-// translateOps also checks that the caller may read the ranges, since they are read after the write.
+// translateOps also checks that the caller may read the ranges, since they may be read after the write.
 func (c *call) translateOps(ops []*pb.RequestOp) (out []*kvpb.Op, err error) {
+	reads := c.s.opts.Gateway.Level() >= kv.Level4
 	for _, op := range ops {
 		var o *kvpb.Op
 		switch r := op.Request.(type) {
 		case *pb.RequestOp_RequestRange:
-			o, err = c.readable(r.RequestRange.Revision), c.MayRead(c.span(r.RequestRange.Key, r.RequestRange.RangeEnd))
+			keys := c.span(r.RequestRange.Key, r.RequestRange.RangeEnd)
+			o, err = c.readable(r.RequestRange.Revision), c.MayRead(keys)
+			if reads && o.Revision == 0 && !empty(keys) && len(keys.Start) <= kv.KeyBytesMax {
+				if o.Key, o.Read = keys.Start, true; len(r.RequestRange.RangeEnd) > 0 {
+					o.EndKey = keys.End
+				}
+			}
 		case *pb.RequestOp_RequestPut:
 			p := r.RequestPut
 			o = &kvpb.Op{Kind: kvpb.OpKind_OP_PUT, Key: c.key(p.Key), Value: p.Value, Lease: p.Lease, KeepValue: p.IgnoreValue, KeepLease: p.IgnoreLease}
+			o.Read = reads && p.PrevKv
 		case *pb.RequestOp_RequestDeleteRange:
 			switch keys := c.span(r.RequestDeleteRange.Key, r.RequestDeleteRange.RangeEnd); {
 			case len(r.RequestDeleteRange.RangeEnd) == 0:
@@ -162,6 +178,7 @@ func (c *call) translateOps(ops []*pb.RequestOp) (out []*kvpb.Op, err error) {
 			default:
 				o = &kvpb.Op{Kind: kvpb.OpKind_OP_DELETE_RANGE, Key: keys.Start, EndKey: keys.End}
 			}
+			o.Read = reads && r.RequestDeleteRange.PrevKv && o.Kind != kvpb.OpKind_OP_READABLE
 		case *pb.RequestOp_RequestTxn:
 			o = &kvpb.Op{Kind: kvpb.OpKind_OP_TXN, Key: c.prefix}
 			o.Txn, err = c.translate(r.RequestTxn)
@@ -204,7 +221,7 @@ func (a *answer) txn(r *pb.TxnRequest, succeeded bool, results []*kvpb.OpResult)
 func (a *answer) op(op *pb.RequestOp, res *kvpb.OpResult) (_ *pb.ResponseOp, err error) {
 	switch r := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
-		resp, err := a.read(r.RequestRange)
+		resp, err := a.readAfter(r.RequestRange, res)
 		if err != nil {
 			return nil, err
 		}
@@ -214,7 +231,7 @@ func (a *answer) op(op *pb.RequestOp, res *kvpb.OpResult) (_ *pb.ResponseOp, err
 		resp := &pb.PutResponse{Header: &pb.ResponseHeader{Revision: a.res.Revision}}
 		if r.RequestPut.PrevKv {
 			var kvs []*mvccpb.KeyValue
-			if kvs, err = a.all(r.RequestPut.Key, nil, a.before, false); len(kvs) > 0 {
+			if kvs, err = a.replaced(r.RequestPut.Key, nil, res); len(kvs) > 0 {
 				resp.PrevKv = kvs[0]
 			}
 		}
@@ -227,7 +244,7 @@ func (a *answer) op(op *pb.RequestOp, res *kvpb.OpResult) (_ *pb.ResponseOp, err
 		}
 		if resp.Deleted > 0 {
 			if d.PrevKv {
-				resp.PrevKvs, err = a.all(d.Key, d.RangeEnd, a.before, false)
+				resp.PrevKvs, err = a.replaced(d.Key, d.RangeEnd, res)
 			}
 			a.done.deletes, a.revision = append(a.done.deletes, a.span(d.Key, d.RangeEnd)), a.res.Revision
 		}
@@ -239,14 +256,25 @@ func (a *answer) op(op *pb.RequestOp, res *kvpb.OpResult) (_ *pb.ResponseOp, err
 	}
 }
 
+// replaced returns the keys of a range as an operation has found them.
+func (a *answer) replaced(key, end []byte, res *kvpb.OpResult) ([]*mvccpb.KeyValue, error) {
+	if res.Read != nil {
+		return a.keyValues(res.Read.Items), nil
+	}
+	return a.all(key, end, a.before, false)
+}
+
 // all returns those keys of a range at a version that the operations so far have written, or the others.
 func (a *answer) all(key, end []byte, at kv.Version, written bool) ([]*mvccpb.KeyValue, error) {
 	resp, err := a.readRange(&pb.RangeRequest{Key: key, RangeEnd: end}, &view{version: at}, nil)
 	return slices.DeleteFunc(resp.GetKvs(), func(p *mvccpb.KeyValue) bool { return a.done.covers(a.key(p.Key)) != written }), err
 }
 
-// read returns a range as it was after the operations so far. No later operation changes what they wrote.
-func (a *answer) read(r *pb.RangeRequest) (*pb.RangeResponse, error) {
+// readAfter returns a range as it was after the operations so far. No later operation changes what they wrote.
+func (a *answer) readAfter(r *pb.RangeRequest, res *kvpb.OpResult) (*pb.RangeResponse, error) {
+	if res.Read != nil {
+		return responseOf(r, a.keyValues(res.Read.Items)), nil
+	}
 	if r.Revision > 0 {
 		return a.readRange(r, &view{revision: r.Revision}, nil)
 	}
@@ -255,11 +283,17 @@ func (a *answer) read(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	}
 	kept, keptErr := a.all(r.Key, r.RangeEnd, a.before, false)
 	written, err := a.all(r.Key, r.RangeEnd, kv.Version(a.res.CommittedVersion), true)
-	resp := &pb.RangeResponse{Count: int64(len(kept) + len(written))}
+	kvs := append(kept, written...)
+	slices.SortFunc(kvs, func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) })
+	return responseOf(r, kvs), cmp.Or(keptErr, err)
+}
+
+// responseOf returns the response to r without its header, given all keys of its range in their order.
+func responseOf(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) *pb.RangeResponse {
+	resp := &pb.RangeResponse{Count: int64(len(kvs))}
 	if !r.CountOnly {
-		resp.Kvs = append(kept, written...)
-		slices.SortFunc(resp.Kvs, func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) })
+		resp.Kvs = kvs
 		arrange(r, resp)
 	}
-	return resp, cmp.Or(keptErr, err)
+	return resp
 }

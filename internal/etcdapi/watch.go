@@ -1,20 +1,14 @@
 package etcdapi
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"io"
-	"maps"
-	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -22,46 +16,40 @@ import (
 
 const (
 	noWatch          = -1 // as a watch id: a refused watch, or all watches
-	watchesPerStream = 10_000
-	responseBytes    = 1 << 20         // after which a response ends with its revision, or as a fragment
-	leaderPatience   = 5 * time.Second // of a stream that requires a leader
+	watchesPerStream = 100_000
+	watchesPerPort   = 1_000_000
 )
 
 // watch is one watch of a stream.
 type watch struct {
 	*pb.WatchCreateRequest
+	inbox     *inbox
 	span      kv.Span
-	next      int64 // the first revision that it has not had
+	next      int64 // it needs no event of an earlier revision
 	compacted int64 // when it was created; as in etcd, the events of that revision have no previous values
 	busy      bool  // it had events since the last tick
+	behind    bool  // it gets its events from the history
+	dueFrom   int64 // see markDue; guarded by feed.mu
 }
 
-// watchStream serves many watches from one feed of the whole keyspace. One goroutine runs it.
+// watchStream serves many watches. One goroutine runs it.
 type watchStream struct {
 	*call
-	ctx     context.Context
 	send    func(*pb.WatchResponse) error
 	watches map[int64]*watch
 	nextID  int64
 
-	feed     chan batch // nil without watches
-	stopFeed func()
-	position int64     // the revision through which the feed has delivered
-	heard    time.Time // when it last worked
-	progress int64     // the revision that a progress request waits for, 0 = none
-}
-
-// batch is the next changes of a keyspace, or the error that ends them.
-type batch struct {
-	changes []*kvpb.Change
-	through int64
-	blocked bool
-	err     error
+	feed     *feed // nil before the first watch
+	inbox    inbox
+	position int64 // watches that are not behind have had everything through this revision
+	history  history
+	progress int64 // the revision that a progress request waits for, 0 = none
+	paused   bool  // the node cannot tell whether the token is still valid
 }
 
 // Watch serves a stream of watches.
 func (s *Server) Watch(stream pb.Watch_WatchServer) error {
-	return s.watch(stream.Context(), stream.Recv, stream.Send, false)
+	return s.watch(stream.Context(), stream.Recv, stream.Send, isJSON(stream.Context()))
 }
 
 // received is a message of a client's stream, or the error that ends it.
@@ -89,23 +77,28 @@ func receive[M any](ctx context.Context, recv func() (M, error)) <-chan received
 
 // watch serves a stream. With brief, it ends when it has no watch and can get none any more.
 func (s *Server) watch(ctx context.Context, recv func() (*pb.WatchRequest, error), send func(*pb.WatchResponse) error, brief bool) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	_, err := serve(ctx, s, "", func(c *call) (none struct{}, err error) {
-		if err := c.EnterWatch(); err != nil {
-			return none, err
-		}
-		w := &watchStream{call: c, ctx: ctx, send: send, watches: map[int64]*watch{}, stopFeed: func() {}}
-		defer func() { w.stopFeed() }()
-		return none, w.run(receive(ctx, recv), brief)
+	return serveStream(ctx, s, func(c *call) error {
+		w := &watchStream{call: c, send: send, watches: map[int64]*watch{}, inbox: inbox{wake: make(chan struct{}, 1)}}
+		s.metrics.watchStreams.Add(1)
+		defer w.close()
+		return w.run(receive(c.life, recv), brief)
 	})
-	return err
 }
 
-func (w *watchStream) run(requests <-chan received[*pb.WatchRequest], brief bool) (err error) {
-	needsLeader := slices.Contains(metadata.ValueFromIncomingContext(w.ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader)
+func (w *watchStream) close() {
+	w.s.metrics.watchStreams.Add(-1)
+	for _, n := range w.watches {
+		w.remove(n)
+	}
+	if w.feed != nil {
+		w.feed.leave(&w.inbox)
+	}
+}
+
+func (w *watchStream) run(requests <-chan received[*pb.WatchRequest], brief bool) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
+	err := w.checkAccess()
 	for err == nil && (!brief || requests != nil || len(w.watches) > 0) {
 		select {
 		case r := <-requests:
@@ -114,18 +107,17 @@ func (w *watchStream) run(requests <-chan received[*pb.WatchRequest], brief bool
 			} else if err == nil {
 				err = w.handle(r.message)
 			}
-		case b := <-w.feed:
-			err = w.deliver(b)
+		case <-w.inbox.wake:
+			err = w.sendRecent(nil)
+		case <-w.history.turn:
+			err = w.sendHistory()
 		case <-tick.C:
-			if needsLeader && w.feed != nil && time.Since(w.heard) > leaderPatience {
-				return rpctypes.ErrGRPCNoLeader
-			}
-			if err = cmp.Or(w.StillAllowed(), w.stillOpen()); err == nil {
+			if err = w.checkAccess(); err == nil {
 				err = w.notifyIdle()
 			}
 		case <-w.s.opts.Gateway.Drained():
 			return rpctypes.ErrGRPCStopped
-		case <-w.ctx.Done():
+		case <-w.life.Done():
 			return rpctypes.ErrGRPCWatchCanceled
 		}
 		if err == nil {
@@ -135,24 +127,38 @@ func (w *watchStream) run(requests <-chan received[*pb.WatchRequest], brief bool
 	return err
 }
 
-func (w *watchStream) handle(r *pb.WatchRequest) error {
+// checkAccess returns an error if the stream has to end. While the node is cut off from the tokens, the stream
+// lasts but sends no events.
+func (w *watchStream) checkAccess() error {
+	err := w.StillAllowed()
+	if w.paused = err != nil && kv.CodeOf(err) == kv.CodeUnavailable; w.paused {
+		return nil
+	}
+	return cmp.Or(err, w.stillOpen())
+}
+
+func (w *watchStream) handle(r *pb.WatchRequest) (err error) {
 	w.Renew()
-	if cancel := r.GetCancelRequest(); cancel != nil {
-		if w.watches[cancel.WatchId] == nil {
-			return nil
+	var now *kvpb.KeyspaceStatus
+	switch create, cancel := r.GetCreateRequest(), r.GetCancelRequest(); {
+	case cancel != nil && w.watches[cancel.WatchId] != nil:
+		return w.end(w.watches[cancel.WatchId], 0)
+	case create != nil:
+		if create.StartRevision == 0 {
+			now, _, err = w.latestState()
+		} else { // clients resume their watches one after another, so this must be quick
+			now, err = w.knownState()
 		}
-		return w.end(cancel.WatchId, 0)
-	}
-	now, err := w.state()
-	switch {
-	case err != nil:
-		return err
-	case r.GetCreateRequest() != nil:
-		return w.create(r.GetCreateRequest(), now)
+		if err == nil {
+			err = w.create(create, now)
+		}
 	case r.GetProgressRequest() != nil && len(w.watches) > 0 && w.progress == 0:
-		w.progress = now.revision
+		if now, _, err = w.latestState(); err == nil {
+			w.progress = now.Revision
+			err = w.sendRecent(nil)
+		}
 	}
-	return nil
+	return err
 }
 
 // refusal returns why a watch cannot be created, in etcd's words; "" if it can.
@@ -166,18 +172,23 @@ func (w *watchStream) refusal(n *watch) string {
 		return rpctypes.ErrGRPCPermissionDenied.Error()
 	case n.WatchId != 0 && w.watches[n.WatchId] != nil:
 		return "mvcc: duplicate watch ID provided on the WatchStream"
-	case len(w.watches) >= watchesPerStream:
+	case len(n.Key)+len(n.RangeEnd) > 2*(kv.KeyBytesMax+1):
+		return rpctypes.ErrGRPCRequestTooLarge.Error()
+	case len(w.watches) >= watchesPerStream || w.s.metrics.watches.Load() >= watchesPerPort:
 		return rpctypes.ErrGRPCRequestTooManyRequests.Error()
 	}
 	return ""
 }
 
-func (w *watchStream) create(r *pb.WatchCreateRequest, now state) error {
+func (w *watchStream) create(r *pb.WatchCreateRequest, now *kvpb.KeyspaceStatus) error {
 	if len(r.Key) == 0 {
 		r.Key = []byte{0}
 	}
-	n := &watch{WatchCreateRequest: r, span: w.span(r.Key, r.RangeEnd), next: r.StartRevision, compacted: now.compacted, busy: true}
-	created := &pb.WatchResponse{Header: w.s.header(now.revision), Created: true}
+	n := &watch{
+		WatchCreateRequest: r, inbox: &w.inbox, span: w.span(r.Key, r.RangeEnd),
+		next: cmp.Or(r.StartRevision, now.Revision+1), compacted: now.CompactedRevision, busy: true,
+	}
+	created := &pb.WatchResponse{Header: w.s.header(now.Revision), Created: true}
 	if created.CancelReason = w.refusal(n); created.CancelReason != "" {
 		created.WatchId, created.Canceled = noWatch, true
 		return w.send(created)
@@ -189,156 +200,44 @@ func (w *watchStream) create(r *pb.WatchCreateRequest, now state) error {
 		n.WatchId = w.nextID
 		w.nextID++
 	}
-	if n.next == 0 {
-		n.next = now.revision + 1
+	if w.feed == nil {
+		w.feed = w.s.joinFeed(w.prefix, now.Revision)
 	}
 	w.watches[n.WatchId], created.WatchId = n, n.WatchId
-	if err := w.send(created); err != nil {
+	w.s.metrics.watches.Add(1)
+	w.feed.add(n)
+	w.history.crowded = true
+	if err := w.send(created); err != nil || n.next >= now.CompactedRevision {
 		return err
 	}
-	if n.next < now.compacted {
-		return w.end(n.WatchId, now.compacted)
+	return w.end(n, now.CompactedRevision)
+}
+
+func (w *watchStream) remove(n *watch) {
+	delete(w.watches, n.WatchId)
+	delete(w.history.watches, n)
+	w.s.metrics.watches.Add(-1)
+	if w.feed.remove(n); len(w.watches) == 0 {
+		w.progress = 0
 	}
-	if w.feed == nil || n.next <= w.position {
-		w.follow(min(n.next-1, now.revision))
-	}
-	return nil
 }
 
 // end cancels a watch. compacted is not 0 if that is the reason.
-func (w *watchStream) end(id, compacted int64) error {
-	delete(w.watches, id)
-	if len(w.watches) == 0 {
-		w.stopFeed()
-		w.feed, w.progress = nil, 0
-	}
-	return w.send(&pb.WatchResponse{Header: w.s.header(w.position), WatchId: id, Canceled: true, CompactRevision: compacted})
+func (w *watchStream) end(n *watch, compacted int64) error {
+	w.remove(n)
+	header := w.s.header(max(w.position, w.s.shown.revision.Load()))
+	return w.send(&pb.WatchResponse{Header: header, WatchId: n.WatchId, Canceled: true, CompactRevision: compacted})
 }
 
-// follow replaces the feed with one of the changes after a revision.
-func (w *watchStream) follow(after int64) {
-	w.stopFeed()
-	ctx, cancel := context.WithCancel(w.ctx)
-	feed, done := make(chan batch), make(chan struct{})
-	w.feed, w.position, w.heard = feed, after, time.Now()
-	w.stopFeed = func() {
-		cancel()
-		<-done
-	}
-	go func() {
-		defer close(done)
-		for b := range w.changes(ctx, after) {
-			select {
-			case feed <- b:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-}
-
-// overtaken ends the watches whose next changes were compacted, and goes on with the others.
-func (w *watchStream) overtaken(cause error) error {
-	w.Renew()
-	now, err := w.state()
-	if err != nil {
+// notifyIdle sends the stream's position to the watches that want it and had no events lately.
+func (w *watchStream) notifyIdle() error {
+	if err := w.sendRecent(nil); err != nil || w.paused {
 		return err
 	}
-	if now.compacted <= w.position+1 { // the history is missing for another reason
-		return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone, "watch: %v", cause)
-	}
-	after := now.revision
-	for _, id := range slices.Sorted(maps.Keys(w.watches)) {
-		if n := w.watches[id]; n.next >= now.compacted {
-			after = min(after, n.next-1)
-		} else if err := w.end(id, now.compacted); err != nil {
-			return err
-		}
-	}
-	if len(w.watches) > 0 {
-		w.follow(after)
-	}
-	return nil
-}
-
-func (w *watchStream) deliver(b batch) error {
-	if isCompacted(b.err) {
-		return w.overtaken(b.err)
-	} else if b.err != nil {
-		return b.err
-	}
-	w.position = max(w.position, b.through)
-	previous := map[*kvpb.Change]*mvccpb.KeyValue{}
-	for _, n := range w.watches {
-		events, err := w.eventsFor(n, b.changes, previous)
-		if err == nil {
-			err = w.sendEvents(n, events)
-		}
-		if err != nil {
-			return err
-		}
-		n.next = max(n.next, w.position+1)
-	}
-	if !b.blocked {
-		w.heard = time.Now()
-	}
-	return nil
-}
-
-// eventsFor returns what a watch wants of some changes. previous keeps what was read for other watches.
-func (w *watchStream) eventsFor(n *watch, changes []*kvpb.Change, previous map[*kvpb.Change]*mvccpb.KeyValue) (events []*mvccpb.Event, err error) {
-	for _, change := range changes {
-		if !n.span.Contains(change.Item.Key) || bytes.Equal(change.Item.Key, w.prefix) {
-			continue
-		}
-		e, unwanted := w.event(change), pb.WatchCreateRequest_NOPUT
-		if change.Deleted {
-			unwanted = pb.WatchCreateRequest_NODELETE
-		}
-		if e.Kv.ModRevision < n.next || slices.Contains(n.Filters, unwanted) {
-			continue
-		}
-		if n.PrevKv && e.Kv.CreateRevision != e.Kv.ModRevision && e.Kv.ModRevision > n.compacted {
-			if previous[change] == nil {
-				if previous[change], err = w.previous(change); err != nil {
-					return nil, err
-				}
-			}
-			e.PrevKv = previous[change]
-		}
-		events = append(events, e)
-	}
-	return events, nil
-}
-
-// sendEvents sends events in responses of a moderate size. Only fragments divide a revision.
-func (w *watchStream) sendEvents(n *watch, events []*mvccpb.Event) error {
-	for len(events) > 0 {
-		i, size, within := 1, proto.Size(events[0]), false
-		for ; i < len(events); i++ {
-			within = events[i].Kv.ModRevision == events[i-1].Kv.ModRevision
-			if size += proto.Size(events[i]); size > responseBytes && (n.Fragment || !within) {
-				break
-			}
-		}
-		resp := &pb.WatchResponse{Header: w.s.header(w.position), WatchId: n.WatchId, Events: events[:i], Fragment: i < len(events) && within}
-		if i < len(events) {
-			resp.Header.Revision = events[i-1].Kv.ModRevision
-		}
-		if err := w.send(resp); err != nil {
-			return err
-		}
-		events, n.busy = events[i:], true
-	}
-	return nil
-}
-
-// notifyIdle tells the stream's position to the watches that want it and had no events lately.
-func (w *watchStream) notifyIdle() error {
 	for id, n := range w.watches {
 		idle := !n.busy
 		n.busy = false
-		if idle && n.ProgressNotify && n.next == w.position+1 && w.position > 0 {
+		if idle && n.ProgressNotify && w.atPosition(n) {
 			if err := w.send(&pb.WatchResponse{Header: w.s.header(w.position), WatchId: id}); err != nil {
 				return err
 			}
@@ -347,13 +246,16 @@ func (w *watchStream) notifyIdle() error {
 	return nil
 }
 
+// atPosition reports whether a client may resume a watch after the stream's position (invariant 3).
+func (w *watchStream) atPosition(n *watch) bool { return !n.behind && n.next <= w.position+1 }
+
 // answerProgress answers a progress request once the stream has caught up and no watch is ahead of it.
 func (w *watchStream) answerProgress() error {
-	if w.progress == 0 || w.position < w.progress {
+	if w.progress == 0 || w.position < w.progress || w.paused || len(w.history.watches) > 0 {
 		return nil
 	}
 	for _, n := range w.watches {
-		if n.next > w.position+1 {
+		if !w.atPosition(n) {
 			return nil
 		}
 	}

@@ -41,11 +41,13 @@ type client struct {
 	network          netip.Prefix
 	inside, reserved int // guarded by admission.mu
 
-	data             budget
-	streams, watches budget
-	bodies, answers  byteBudget
-	pace             pace
-	sawAt            atomic.Int64 // in Unix milliseconds, when activity noted it
+	data              budget
+	streams, watches  budget
+	sessions, waiting budget
+	turns             turns
+	bodies, answers   byteBudget
+	pace              pace
+	sawAt             atomic.Int64 // in Unix milliseconds, when activity noted it
 }
 
 // Place is the place of one connection among those of its node and its client.
@@ -86,6 +88,7 @@ func (a *admission) admit(conn net.Conn) bool {
 			data:    budget{max: int64(a.limits.DataPerClient)}, streams: budget{max: int64(a.limits.StreamsPerClient)},
 			watches: budget{max: int64(a.limits.WatchesPerClient)},
 			bodies:  byteBudget{max: a.limits.BodyBytesPerClient}, answers: byteBudget{max: a.limits.AnswerBytesPerClient},
+			sessions: budget{max: SessionsPerClientMax}, waiting: budget{max: WaitingPerClientMax}, turns: newTurns(a.limits.DataPerClient),
 			pace: newPace(a.limits.LargeBytesPerClient),
 		}
 	}

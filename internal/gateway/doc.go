@@ -34,6 +34,8 @@
 //	write.go, fence.go        writes, request ids, writes under a lock
 //	admission.go              connections and client addresses
 //	slots.go                  requests in flight
+//	turns.go                  requests that wait for a place
+//	keyspace*.go              keyspaces and their leases
 //	hold.go, bytebudget.go    bytes of bodies and responses in memory
 //	pace.go, large.go         bytes per second of a client; activity.go says when they are limited
 package gateway

@@ -36,6 +36,8 @@ type Gateway struct {
 	large     largeKeys
 
 	data, control, streams, watches, probes budget
+	sessions, waiting                       budget
+	turns                                   turns
 	bodies, answers, ranges                 byteBudget
 	waitingWrites, queued                   atomic.Int64
 
@@ -61,6 +63,9 @@ func New(opts Options) *Gateway {
 		streams:   budget{max: int64(l.StreamsInFlight)},
 		watches:   budget{max: int64(l.WatchesInFlight)},
 		probes:    budget{max: int64(l.ProbesInFlight)},
+		sessions:  budget{max: sessionsMax},
+		waiting:   budget{max: waitingMax},
+		turns:     newTurns(l.DataInFlight),
 		bodies:    byteBudget{max: l.BodyBytesInFlight},
 		answers:   byteBudget{max: l.AnswerBytesInFlight},
 		ranges:    byteBudget{max: RangeBytesMax},
@@ -92,10 +97,10 @@ func (g *Gateway) Drained() <-chan struct{} { return g.drain }
 
 // Figures is the present load of a Gateway.
 type Figures struct {
-	Data, Control, Streams, Watches, Probes int // requests in flight
+	Data, Control, Streams, Watches, Probes int // requests in flight; Watches includes ClassSession
 
 	WaitingWrites          int   // among the watches: writes that wait for their key to be removed
-	Queued                 int   // requests that wait for room for a body or a response
+	Queued                 int   // requests that wait for their turn, or for room for a body or a response
 	BodyBytes, AnswerBytes int64 // held in memory
 
 	Connections, Reserved int   // within the limit, and in the reserve
@@ -106,8 +111,8 @@ type Figures struct {
 // Figures returns the present load.
 func (g *Gateway) Figures() Figures {
 	f := Figures{
-		Data: g.data.used(), Control: g.control.used(), Streams: g.streams.used(), Watches: g.watches.used(), Probes: g.probes.used(),
-		WaitingWrites: int(g.waitingWrites.Load()), Queued: int(g.queued.Load()),
+		Data: g.data.used(), Control: g.control.used(), Streams: g.streams.used(), Watches: g.watches.used() + g.sessions.used(), Probes: g.probes.used(),
+		WaitingWrites: int(g.waitingWrites.Load()), Queued: int(g.queued.Load()) + g.waiting.used(),
 		BodyBytes: g.bodies.n.Load(), AnswerBytes: g.answers.n.Load(),
 	}
 	a := &g.admission

@@ -42,6 +42,6 @@ func (r *Request) KeyspaceStatus(k kv.KeyspaceInfo) *kvpb.KeyspaceStatus {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, statusWait)
 	defer cancel()
-	served, _ := r.StatusUnchecked(ctx, k.Prefix, kv.ReadOptions{}) // a read that fails has no status
+	_, served, _ := r.g.ReadUnchecked(ctx, k.Prefix, &kvpb.ReadRequest{}, kv.ReadOptions{}) // a read that fails has no status
 	return served.Keyspace
 }

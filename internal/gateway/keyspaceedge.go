@@ -4,6 +4,9 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorate-db/quorate/internal/access"
 	"github.com/quorate-db/quorate/kv"
@@ -59,7 +62,7 @@ func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.Rea
 	if err := r.mayRead(spans...); err != nil {
 		return nil, kv.Served{}, err
 	}
-	resp, served, err := r.g.readKeyspace(r.ctx, prefix, &kvpb.ReadRequest{Gets: req.Gets, Scan: req.Scan, Count: req.Count, Leases: leases}, opts)
+	resp, served, err := r.g.ReadUnchecked(r.ctx, prefix, &kvpb.ReadRequest{Gets: req.Gets, Scan: req.Scan, Count: req.Count, Leases: leases}, opts)
 	if err != nil {
 		return nil, served, err
 	}
@@ -91,7 +94,9 @@ func sizeOf(resp *kvpb.ReadResponse) int64 {
 	return int64(n)
 }
 
-func (g *Gateway) readKeyspace(ctx context.Context, prefix []byte, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error) {
+// ReadUnchecked is ReadKeyspace without a caller. The edge passes on only the status, and changes in ranges
+// for which MayRead has agreed.
+func (g *Gateway) ReadUnchecked(ctx context.Context, prefix []byte, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error) {
 	data, ok := g.opts.Data.(KeyspaceData)
 	if !ok {
 		return nil, kv.Served{}, kv.Refused(kvpb.Reason_REASON_NO_KEYSPACE, kv.OutcomeNone, "this node has no keyspaces")
@@ -103,19 +108,44 @@ func (g *Gateway) readKeyspace(ctx context.Context, prefix []byte, req *kvpb.Rea
 func (r *Request) MayRead(keys kv.Span) error { return r.mayRead(keys) }
 
 // WatchUnchecked is Watch for an edge that serves many watches from one. It does not ask the policy: the
-// edge passes on only changes in ranges for which MayRead has agreed. Another goroutine may run it while
-// the request lasts.
-func (r *Request) WatchUnchecked(ctx context.Context, req kv.WatchRequest) iter.Seq2[kv.Changes, error] {
-	return r.g.opts.Data.Watch(ctx, req)
+// edge passes on only changes in ranges for which MayRead has agreed.
+func (g *Gateway) WatchUnchecked(ctx context.Context, req kv.WatchRequest) iter.Seq2[kv.Changes, error] {
+	return g.opts.Data.Watch(ctx, req)
 }
 
 // TokenOfCertificate makes Admit identify a caller without a token by the common name of its
 // certificate, which the edge has verified.
 func (r *Request) TokenOfCertificate(commonName string) { r.commonName = commonName }
 
-// StatusUnchecked reads a keyspace's status, but no key. It does not ask the policy. Another goroutine may
-// call it while the request lasts.
-func (r *Request) StatusUnchecked(ctx context.Context, prefix []byte, opts kv.ReadOptions) (kv.Served, error) {
-	_, served, err := r.g.readKeyspace(ctx, prefix, &kvpb.ReadRequest{}, opts)
-	return served, err
+// renewalsAtOnce bounds the commands of one call of RenewLeases that are under way.
+const renewalsAtOnce = 4
+
+// RenewLeases renews leases of the keyspace with a prefix, many in one log entry, and answers in their order.
+// Each counts as an operation.
+func (r *Request) RenewLeases(keyspace string, prefix []byte, ids []int64) ([]kv.BatchResult, error) {
+	began, txns := time.Now(), make([]*kvpb.Txn, len(ids))
+	for i, id := range ids {
+		txns[i] = &kvpb.Txn{Keyspace: keyspace, Then: []*kvpb.Op{{Kind: kvpb.OpKind_OP_RENEW, Key: prefix, Lease: id}}}
+	}
+	if err := r.mayRun(txns...); err != nil {
+		return nil, err
+	}
+	results := make([]kv.BatchResult, len(ids))
+	var batches errgroup.Group
+	batches.SetLimit(renewalsAtOnce)
+	for from := 0; from < len(txns); from += kv.OpsMax {
+		batches.Go(func() error {
+			copy(results[from:], r.g.opts.Data.Batch(r.ctx, txns[from:min(from+kv.OpsMax, len(txns))], nil))
+			return nil
+		})
+	}
+	err := batches.Wait()
+	for i := 0; i < len(results) && r.g.opts.Count != nil; i++ {
+		op := Operation{Op: kv.ClientChange, Duration: time.Since(began)}
+		if err := results[i].Err; err != nil {
+			op.Code, op.Outcome = kv.CodeOf(err), kv.OutcomeOf(err)
+		}
+		r.g.opts.Count(op)
+	}
+	return results, err
 }

@@ -14,6 +14,7 @@ type Info struct {
 	Need    Need
 	Op      kv.ClientOp // "" = the request is not counted as an operation on keys
 	Changes bool        // it does not only read; with NeedAdmin, it is audited
+	Patient bool        // wait for a place instead of being refused
 	Place   *Place      // of its connection; nil = it has none, and only the node's limits apply
 	Started time.Time   // when it arrived
 }
@@ -44,7 +45,7 @@ func (g *Gateway) Begin(ctx context.Context, r *Request, info Info) {
 // that reach keys decide about those. If the edge has found no token, noToken is the error for the
 // client, should it need one.
 func (r *Request) Admit(token string, noToken error) error {
-	if err := r.enter(); err != nil {
+	if err := r.enterPatiently(); err != nil {
 		return err
 	}
 	return r.authorize(token, noToken)

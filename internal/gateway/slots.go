@@ -14,6 +14,7 @@ const (
 	ClassData    Class = iota // reads and writes of keys
 	ClassControl              // looking at the cluster, and changing it
 	ClassProbe                // health and metrics
+	ClassSession              // what keeps a client's leases and watches alive
 )
 
 // budget bounds how many requests run at once.
@@ -90,6 +91,8 @@ func (r *Request) enter() error {
 		b = &r.g.control
 	case ClassProbe:
 		b = &r.g.probes
+	case ClassSession:
+		b, keys = &r.g.sessions, true
 	default:
 		keys = true
 	}
@@ -103,7 +106,10 @@ func (r *Request) enter() error {
 			return refuse(kv.CodeOverloaded, "too many connections to this node; those beyond serve no keys")
 		}
 		if keys {
-			if s.own = &p.client.data; !s.own.enter() {
+			if s.own = &p.client.data; r.info.Class == ClassSession {
+				s.own = &p.client.sessions
+			}
+			if !s.own.enter() {
 				b.leave()
 				return refuse(kv.CodeOverloaded, "too many requests in flight from this address")
 			}

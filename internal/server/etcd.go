@@ -8,9 +8,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/quorate-db/quorate/internal/etcdapi"
 	"github.com/quorate-db/quorate/internal/gateway"
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
 // Etcd configures the ports that serve etcd's API. Each entry is KEYSPACE=HOST:PORT.
@@ -89,6 +92,7 @@ func (p *process) serveEtcd(ctx context.Context, g *gateway.Gateway) (stop func(
 		}
 		s := etcdapi.New(etcdapi.Options{
 			Gateway: g, Keyspace: name, Find: p.node.Control().Keyspace, Members: p.etcdMembers(name), Self: p.node.Identity().Node(), Cluster: p.node.Identity().ClusterID,
+			Leader: p.node.leaderOf, NodeMetrics: p.etcdMetrics,
 			TLS: p.webTLS, Hosts: append(p.config.Etcd.hosts(), p.config.hosts()...), Logger: p.node.log,
 		})
 		servers = append(servers, s)
@@ -96,4 +100,31 @@ func (p *process) serveEtcd(ctx context.Context, g *gateway.Gateway) (stop func(
 		p.log.Info("serving etcd's API", "keyspace", name, "address", l.Addr().String())
 	}
 	return stop, nil
+}
+
+// leaderOf returns the leader of a shard according to this node's replica, 0 if there is none.
+func (n *Node) leaderOf(shard kv.ShardID) (leader kv.NodeID) {
+	if r, ok := n.host.Replica(shard); ok {
+		leader, _ = r.Leader()
+	}
+	return leader
+}
+
+// hooks returns hooks that record the node's events in its metrics, and in those of its etcd ports.
+func (p *process) hooks() Hooks {
+	h := hooksOf(p.meter)
+	if len(p.config.Etcd.Listen) == 0 {
+		return h
+	}
+	logSync, roundTrip := h.LogSync, h.Peer.RoundTrip
+	h.LogSync = func(took time.Duration) {
+		logSync(took)
+		p.etcdMetrics.LogSync(took)
+	}
+	h.Peer.RoundTrip = func(to kv.NodeID, c peer.Class, took time.Duration) {
+		if roundTrip(to, c, took); c == peer.ClassRaft {
+			p.etcdMetrics.RoundTrip(to, took)
+		}
+	}
+	return h
 }

@@ -54,7 +54,7 @@ func (p *process) etcdMembers(keyspace string) func(context.Context) []etcdapi.M
 		asking.Wait()
 		for _, n := range nodes {
 			if url, ok := urls.Load(kv.NodeID(n.Id)); ok && url != "" {
-				members = append(members, etcdapi.Member{ID: kv.NodeID(n.Id), Name: n.Name, URL: url.(string)})
+				members = append(members, etcdapi.Member{ID: kv.NodeID(n.Id), Name: n.Name, URL: url.(string), PeerURL: "http://" + n.PeerAddress})
 			}
 		}
 		return members

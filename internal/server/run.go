@@ -15,6 +15,7 @@ import (
 	"github.com/quorate-db/quorate/httpd"
 	"github.com/quorate-db/quorate/internal/auth"
 	"github.com/quorate-db/quorate/internal/distant"
+	"github.com/quorate-db/quorate/internal/etcdapi"
 	"github.com/quorate-db/quorate/internal/pki"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/metrics"
@@ -42,7 +43,7 @@ func Run(ctx context.Context, config Config, log *slog.Logger) error {
 
 func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
 	p := &process{config: config, log: log, auditLogs: auth.NewAuditLogs()}
-	p.meter = p.newMetrics()
+	p.meter, p.etcdMetrics = p.newMetrics(), etcdapi.NewNodeMetrics()
 	if err := p.secure(); err != nil {
 		return err
 	}
@@ -57,7 +58,7 @@ func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
 		Mesh:   p.mesh(peers),
 		Now:    time.Now,
 		Logger: log,
-		Hooks:  hooksOf(p.meter),
+		Hooks:  p.hooks(),
 	})
 	if err != nil {
 		return errors.Join(err, ignoreClosed(peers.Close()))
@@ -79,9 +80,10 @@ type process struct {
 
 	webHosts []string // names and addresses in the cluster's certificate for clients
 
-	node      *Node
-	stopEtcd  func(context.Context)
-	auditLogs *auth.AuditLogs
+	node        *Node
+	etcdMetrics *etcdapi.NodeMetrics
+	stopEtcd    func(context.Context)
+	auditLogs   *auth.AuditLogs
 }
 
 // ignoreClosed forgives closing a listener that the mesh has closed already.
@@ -123,7 +125,7 @@ func (p *process) listenHTTP(ctx context.Context) (net.Listener, error) {
 // mesh returns the constructor of the TCP mesh on a listener.
 func (p *process) mesh(l net.Listener) func(*Identity, func(kv.NodeID) (string, bool), func(map[kv.NodeID]string)) (Mesh, error) {
 	return func(id *Identity, lookup func(kv.NodeID) (string, bool), learn func(map[kv.NodeID]string)) (Mesh, error) {
-		hooks := hooksOf(p.meter).Peer
+		hooks := p.hooks().Peer
 		next := hooks.Peer
 		hooks.Peer = func(info peer.PeerInfo) {
 			learn(map[kv.NodeID]string{info.ID: info.Advertise})

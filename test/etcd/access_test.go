@@ -21,6 +21,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -131,6 +132,9 @@ func checkBothProtocols(t *testing.T, address string, both *tls.Config) {
 func checkAccess(t *testing.T, kube, nobody, app *clientv3.Client) {
 	ctx := testContext(t)
 	eventually(t, "write with a certificate", func() error { return second(kube.Put(ctx, "secret", "s")) })
+	foreign, err := kube.Grant(ctx, 600)
+	must(t, err)
+	must(t, second(kube.Put(ctx, "secret", "s", clientv3.WithLease(foreign.ID))))
 	own := app.Watch(ctx, "app/", clientv3.WithPrefix(), clientv3.WithRev(1))
 	get, put := clientv3.OpGet("secret"), clientv3.OpPut("app/partial", "")
 	for what, err := range map[string]error{
@@ -141,7 +145,7 @@ func checkAccess(t *testing.T, kube, nobody, app *clientv3.Client) {
 		"get after a put":        second(app.Txn(ctx).Then(put, get).Commit()),
 		"nested delete":          second(app.Txn(ctx).Then(clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpDelete("secret")}, nil)).Commit()),
 		"compared range":         second(app.Txn(ctx).If(clientv3.Compare(clientv3.Value("app/").WithRange("z"), "=", "s")).Then(put).Commit()),
-		"grant":                  second(app.Grant(ctx, 60)),
+		"revoke":                 second(app.Revoke(ctx, foreign.ID)),
 		"leases":                 second(app.Leases(ctx)),
 		"compact":                second(app.Compact(ctx, 2)),
 		"watch":                  (func(r clientv3.WatchResponse) error { return r.Err() })(<-app.Watch(ctx, "secret")),
@@ -155,6 +159,10 @@ func checkAccess(t *testing.T, kube, nobody, app *clientv3.Client) {
 	if events := eventsThrough(t, own, wrote.Header.Revision); len(events) != 1 {
 		t.Errorf("the token's watch has %v", events)
 	}
+	session, err := concurrency.NewSession(app)
+	must(t, err)
+	must(t, concurrency.NewMutex(session, "app/lock").Lock(ctx))
+	must(t, session.Close())
 }
 
 func second[T any](_ T, err error) error { return err }

@@ -36,6 +36,15 @@ groups:
           description: "Its disk is full. Delete keys and wait for the history to end, add a node, or enlarge the disk."
           command: quorate nodes --disks
 
+      - alert: QuorateKeyspaceNearQuota
+        expr: max by (keyspace) (quorate_keyspace_bytes / quorate_keyspace_quota_bytes) > 0.9
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Keyspace {{ $labels.keyspace }} uses {{ $value | humanizePercentage }} of its quota"
+          description: "At the quota, writes that add data are refused. Delete keys, or raise the quota."
+          command: quorate keyspaces
+
       - alert: QuorateStoreErrors
         expr: increase(quorate_store_background_errors_total[10m]) > 0
         labels: {severity: critical}

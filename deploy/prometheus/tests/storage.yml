@@ -74,6 +74,27 @@ tests:
               description: "A node whose disk is full refuses writes. Use a larger disk, or delete data and wait until its old versions expire."
               command: "quorate nodes"
 
+  # One keyspace is half full, the other passes nine tenths of its quota.
+  - name: QuorateKeyspaceNearQuota
+    interval: 10s
+    input_series:
+      - {series: 'quorate_keyspace_bytes{instance="node1:7001",keyspace="apps"}', values: '50x30'}
+      - {series: 'quorate_keyspace_quota_bytes{instance="node1:7001",keyspace="apps"}', values: '100x30'}
+      - {series: 'quorate_keyspace_bytes{instance="node2:7001",keyspace="k8s"}', values: '90x11 95x20'}
+      - {series: 'quorate_keyspace_quota_bytes{instance="node2:7001",keyspace="k8s"}', values: '100x30'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: QuorateKeyspaceNearQuota
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: QuorateKeyspaceNearQuota
+        exp_alerts:
+          - exp_labels: {severity: "warning", keyspace: "k8s"}
+            exp_annotations:
+              summary: "Keyspace k8s uses 95% of its quota"
+              description: "At the quota, writes that add data are refused. Delete keys, or raise the quota."
+              command: "quorate keyspaces"
+
   # One node refuses writes from the second minute on.
   - name: QuorateDiskFull
     interval: 10s
