@@ -3,6 +3,11 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+# Everything is built as the release is, so that the tests run what ships, and libraries are compiled once.
+tags=grpcnotrace
+GOFLAGS="$(go env GOFLAGS) -trimpath -tags=$tags"
+export CGO_ENABLED=0 GOFLAGS
+
 say() { printf '\n== %s\n' "$*"; }
 
 # tool NAME: prints the path of a Go tool that tools/go.mod pins.
@@ -17,5 +22,5 @@ fuzz_targets() {
 build_release() {
   mkdir "$2"
   git archive "$1" | tar -x -C "$2"
-  go -C "$2" build -trimpath -ldflags "-X main.release=$1" -o quorate ./cmd/quorate
+  go -C "$2" build -ldflags "-s -w -X main.release=$1" -o quorate ./cmd/quorate
 }

@@ -50,6 +50,7 @@ var arrows = map[string][]string{
 	"internal/testing/pinned":  {},
 	"internal/testing/faultfs": {},
 	"internal/testing/sample":  {},
+	"internal/testing/replay":  {},
 	"internal/testing/simnet":  {"kv", "raftnode/peer"},
 	"internal/atomicfile":      {},
 	"internal/backup":          {"kv", "client", "internal/atomicfile", "internal/bulk"},

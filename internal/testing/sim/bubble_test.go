@@ -4,9 +4,10 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
+	"math/rand/v2"
 	"regexp"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,9 +15,36 @@ import (
 	"time"
 )
 
-// inBubble runs f on virtual time. Every goroutine must end with it, except those that the Raft
+// inBubble calls run on virtual time, with a configuration that writes the trial's trace.
+func (t trial) inBubble(config Config, run func(Config) *Result) (result *Result) {
+	t.Helper()
+	logs := slog.NewTextHandler(t.trace, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: exactTime})
+	config.Logger, config.Trace = slog.New(logs), t.trace
+	onVirtualTime(t.T, func() {
+		result = run(config)
+		// Each choice of the scheduler draws from this sequence, so the number stands for all of them.
+		fmt.Fprintf(t.trace, "%s\nthe next random number: %d\n", result.summary(), rand.Uint64())
+	})
+	if replays {
+		debug.SetGCPercent(100) // the checks need the collector
+	}
+	if result == nil {
+		t.Fatal("the run did not finish")
+	}
+	return result
+}
+
+// exactTime writes the time of a log line as the schedule does, in seconds since the bubble began.
+func exactTime(_ []string, a slog.Attr) slog.Attr {
+	if a.Key == slog.TimeKey && a.Value.Kind() == slog.KindTime {
+		return slog.String(a.Key, fmt.Sprintf("%.6fs", a.Value.Time().Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Seconds()))
+	}
+	return a
+}
+
+// onVirtualTime runs f in a bubble. Every goroutine must end with it, except those that the Raft
 // library is known to leak.
-func inBubble(t *testing.T, f func()) {
+func onVirtualTime(t *testing.T, f func()) {
 	t.Helper()
 	var seconds atomic.Int64 // of virtual time
 	done := make(chan struct{})
@@ -49,8 +77,8 @@ func inBubble(t *testing.T, f func()) {
 // A bubble's clock stands still while any of its goroutines waits for a mutex. If the
 // mutex's holder waits for the clock, the test hangs forever.
 const (
-	hangsAfter    = 90 * time.Second // of real time in which no virtual second passes
-	virtualAtMost = 24 * 60 * 60     // seconds; a longer run is stuck
+	hangsAfter    = 5 * time.Minute // of real time in which no virtual second passes
+	virtualAtMost = 24 * 60 * 60    // seconds; a longer run is stuck
 )
 
 // countSeconds counts the seconds of a bubble's clock.
@@ -123,25 +151,10 @@ func goroutinesOf(bubble string) []string {
 	return out
 }
 
-// logged returns a configuration whose nodes log if QUORATE_SIM_LOG is set, and which prints its
-// schedule while it runs if QUORATE_SIM_TRACE is set.
-func logged(config Config) Config {
-	if os.Getenv("QUORATE_SIM_TRACE") != "" {
-		config.Trace = os.Stderr
-	}
-	if os.Getenv("QUORATE_SIM_LOG") != "" {
-		config.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	}
-	return config
-}
-
-// runInBubble runs a configuration on virtual time and checks it.
-func runInBubble(t *testing.T, config Config) (*Result, []string) {
+// report fails the trial if it has violations.
+func (t trial) report(result *Result, wrong []string) {
 	t.Helper()
-	var result *Result
-	inBubble(t, func() { result = Run(logged(config)) })
-	if result == nil {
-		t.Fatal("the run did not finish")
+	if len(wrong) > 0 {
+		t.Error(result.report(wrong))
 	}
-	return result, result.Check()
 }

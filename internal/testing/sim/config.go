@@ -74,7 +74,7 @@ func orDefault[T comparable](field *T, value T) {
 	}
 }
 
-// String returns the configuration in the form that repeats the run.
+// String returns the configuration on one line.
 func (c Config) String() string {
 	return fmt.Sprintf("seed=%d nodes=%d+%d zones=%d apart=%s shards=%d groups=%d clients=%d ops=%d fault-every=%s change-every=%s sync-lag=%s",
 		c.Seed, c.Nodes, c.Spares, c.Zones, c.Apart, c.Shards, c.Groups, c.Clients, c.Ops, c.FaultEvery, c.ChangeEvery, c.SyncLag)

@@ -7,8 +7,9 @@
 //
 // synctest.Test(t, func(t *testing.T) { result := sim.Run(sim.Config{Seed: 1}) ... })
 //
-// A seed chooses the faults, the clients' requests, delays and drops. Goroutines interleave
-// freely, so the same seed produces a similar run, not an identical one.
+// A seed chooses the faults, the clients' requests, delays and drops. With the overlay of
+// internal/testing/replay it also chooses how goroutines interleave, and the same seed gives the same
+// run. Without the overlay it gives a similar one.
 //
 // # What is checked
 //

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorate-db/quorate/kv"
 )
 
 // lateBy is how long a goroutine is delayed, and lateLine the line that it logs at that moment: a
@@ -22,6 +24,15 @@ type lateness struct {
 	on   atomic.Bool
 	mu   sync.Mutex
 	seen map[string]int // by the attributes of the replica's logger
+
+	line atomic.Pointer[slowLine] // delays one more line, if it is not nil
+}
+
+// slowLine is a line that one replica takes long to log.
+type slowLine struct {
+	message, node string
+	shard         kv.ShardID
+	by            time.Duration
 }
 
 func (l *lateness) holds(replica string) bool {
@@ -42,12 +53,16 @@ type lateHandler struct {
 }
 
 func (h lateHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	return h.late.on.Load() || h.Handler.Enabled(ctx, level)
+	return h.late.on.Load() || h.late.line.Load() != nil || h.Handler.Enabled(ctx, level)
 }
 
 func (h lateHandler) Handle(ctx context.Context, r slog.Record) error {
 	if h.late.on.Load() && strings.Contains(r.Message, lateLine) && h.late.holds(h.attrs) {
 		time.Sleep(lateBy)
+	}
+	if l := h.late.line.Load(); l != nil && strings.Contains(r.Message, l.message) &&
+		strings.Contains(h.attrs, "process="+l.node+" ") && strings.Contains(h.attrs, "shard="+l.shard.String()+" ") {
+		time.Sleep(l.by)
 	}
 	if !h.Handler.Enabled(ctx, r.Level) {
 		return nil

@@ -26,46 +26,10 @@ func (r *Result) summary() string {
 		k.Splits, k.Merges, k.Moves, k.Memberships, k.Joins, k.Removals, k.Deaths, r.Virtual.Round(time.Second))
 }
 
-// merge adds another run's totals.
-func (r *Result) merge(other *Result) {
-	a, b := &r.Ops, other.Ops
-	a.Asked += b.Asked
-	a.Acknowledged += b.Acknowledged
-	a.Refused += b.Refused
-	a.NotApplied += b.NotApplied
-	a.Unknown += b.Unknown
-	a.NoAnswer += b.NoAnswer
-	a.Replayed += b.Replayed
-	a.Stale += b.Stale
-	a.Crossing += b.Crossing
-	a.Watched += b.Watched
-	k, l := &r.Counts, other.Counts
-	k.Elections += l.Elections
-	k.Snapshots += l.Snapshots
-	k.Installs += l.Installs
-	k.Stalls += l.Stalls
-	k.Digests += l.Digests
-	k.Resent += l.Resent
-	k.Splits += l.Splits
-	k.Merges += l.Merges
-	k.Moves += l.Moves
-	k.Memberships += l.Memberships
-	k.Joins += l.Joins
-	k.Removals += l.Removals
-	k.Deaths += l.Deaths
-	if r.Faults == nil {
-		r.Faults = map[string]int{}
-	}
-	for kind, n := range other.Faults {
-		r.Faults[kind] += n
-	}
-	r.Virtual += other.Virtual
-}
-
-// report describes the violations of a run, and how to repeat it.
-func (r *Result) report(wrong []string, command string) string {
+// report describes the violations of a run, and what led to them.
+func (r *Result) report(wrong []string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d violations, %s\nagain: %s\n", len(wrong), r.Config, command)
+	fmt.Fprintf(&b, "%d violations, %s\n", len(wrong), r.Config)
 	for _, w := range wrong {
 		fmt.Fprintf(&b, "- %s\n", w)
 	}

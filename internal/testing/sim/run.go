@@ -45,12 +45,17 @@ func (r *Result) FaultsTotal() int {
 // be called inside a bubble of testing/synctest. Result.Check, which must be called outside of it,
 // returns the violations.
 func Run(config Config) *Result {
+	return run(config, func(c *Cluster, h *history) { c.load(h) })
+}
+
+// run is Run with other events than the load and the faults.
+func run(config Config, events func(*Cluster, *history)) *Result {
 	c := NewCluster(config)
 	h := &history{}
 	if err := c.Start(); err != nil {
 		c.watch.violation("C7: the cluster is not founded: %v", err)
 	} else {
-		c.load(h)
+		events(c, h)
 		if c.watch.whole() { // otherwise it may never come to rest
 			c.finish(h)
 		}

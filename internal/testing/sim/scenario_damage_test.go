@@ -322,14 +322,13 @@ func replicaForgotten(s *stage) {
 	s.expect(s.AwaitWhole(time.Minute))
 }
 
-// If no node that runs can know that a copy is old, writes are lost, and the numbered checks may fail.
-// The loss must be reported when the third node returns.
+// If no node that runs can know that a copy is old, writes are lost. The loss must be reported when the
+// third node returns. Votes are lost too, so C1 to C5 may fail, and no other check.
 func TestLossByAnOldDiskIsReported(t *testing.T) {
-	for _, wrong := range playIn(t, scenario{config: Config{Shards: 1, Groups: 1}, play: diskPutBackUnseen}) {
-		if !regexp.MustCompile(`^C\d+:`).MatchString(wrong) {
-			t.Error(wrong)
-		}
-	}
+	simulate(t, 1, func(t trial) {
+		result := t.play(scenario{config: Config{Shards: 1, Groups: 1}, play: diskPutBackUnseen})
+		t.report(result, slices.DeleteFunc(result.Check(), regexp.MustCompile(`^C[1-5]:`).MatchString))
+	})
 }
 
 func diskPutBackUnseen(s *stage) {

@@ -3,7 +3,6 @@ package sim
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -68,7 +67,7 @@ func failDuring(s *stage, step reshaping, leads kv.ShardID, paused bool) {
 	}); err != nil {
 		s.watch.violation("%v", err)
 	}
-	time.Sleep(rand.N(60 * time.Millisecond))
+	time.Sleep(s.upTo(60 * time.Millisecond))
 	began := s.now()
 	if paused {
 		s.net.Pause(victim.ID())
@@ -84,7 +83,7 @@ func movesUnderLoad(s *stage) {
 	s.keepOrder()
 	time.Sleep(6 * time.Second) // the planner balances the leaders
 	for round := range 100 {
-		time.Sleep(rand.N(200 * time.Millisecond))
+		time.Sleep(s.upTo(200 * time.Millisecond))
 		leader, others := s.leader()
 		var writers sync.WaitGroup
 		for i, n := range s.nodes {
@@ -98,7 +97,7 @@ func movesUnderLoad(s *stage) {
 				}
 			})
 		}
-		time.Sleep(rand.N(5 * time.Millisecond))
+		time.Sleep(s.upTo(5 * time.Millisecond))
 		s.expect(s.replica(leader).Transfer(context.Background(), s.replica(others[0]).ID()))
 		writers.Wait()
 	}

@@ -103,6 +103,11 @@ func replicaAfterSplit(s *stage) {
 		return
 	}
 	s.split(onlyShard, half)
+	if child, err := s.nodes[0].server().Store().OpenReplica(onlyShard+1, nil); err != nil {
+		s.expect(err)
+	} else if index := child.Applied().Index; index < kv.ChildStartIndex {
+		s.watch.violation("the child's state is at index %d, so its log seems to hold all its data", index)
+	}
 	s.fill(20)
 	spare := s.nodes[len(s.nodes)-1]
 	if err := spare.Join(); err != nil {
@@ -151,6 +156,11 @@ func powerCutAfterSplit(s *stage) {
 	s.fill(20)
 	s.split(onlyShard, half)
 	s.powerCut()
+	for _, n := range s.nodes {
+		if found := n.repairing(); found != "" {
+			s.watch.violation("C8: a power cut has damaged a replica: %s", found)
+		}
+	}
 	s.fill(20)
 }
 

@@ -1,11 +1,9 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"fmt"
-	"log/slog"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -25,7 +23,7 @@ type scenario struct {
 
 var scenarios = []scenario{
 	{"leader-with-hanging-disk", Config{Shards: 1, Groups: 1}, hangingDisk},
-	{"two-candidates-and-a-slow-disk", Config{Shards: 1, Groups: 1, SyncLag: -1, Logger: slog.New(&sluggishLog{shared: &sluggishness{}})}, slowDisk},
+	{"two-candidates-and-a-slow-disk", Config{Shards: 1, Groups: 1, SyncLag: -1}, slowDisk},
 	{"request-id-over-install-and-failover", Config{Shards: 1, Groups: 1}, requestOverInstall},
 	{"keys-sent-again-where-clocks-differ", Config{Shards: 2, Groups: 1}, keysAndClocks},
 	{"requests-older-than-they-are-known", Config{Shards: 1, Groups: 1}, lateRepetition},
@@ -37,44 +35,32 @@ type stage struct {
 	h *history
 }
 
-// playIn runs a scenario, and checks the cluster as after a campaign.
-func playIn(t *testing.T, s scenario) []string {
-	t.Helper()
-	var result *Result
-	inBubble(t, func() {
-		config := s.config
-		if config.Logger == nil {
-			config = logged(config)
-		}
-		c := NewCluster(config)
-		h := &history{}
-		if err := c.Start(); err != nil {
-			c.watch.violation("C7: the cluster is not founded: %v", err)
-		} else {
-			s.play(&stage{c, h})
-			if c.watch.whole() { // otherwise it may never come to rest
-				c.finish(h)
-			}
-		}
-		c.Close()
-		result = c.result(h)
-	})
-	if result == nil {
-		return []string{"the scenario did not come to its end"}
-	}
-	wrong := result.Check()
-	if len(wrong) > 0 && len(result.Faults) > 0 { // random faults explain what went wrong
-		return []string{result.report(wrong, "go test -run TestScenarios/"+s.name+" ./internal/testing/sim")}
-	}
-	return wrong
+// upTo returns a duration below d that depends on the seed and on the time.
+func (s *stage) upTo(d time.Duration) time.Duration {
+	return time.Duration(s.rng(uint64(s.now())).Int64N(int64(d)))
 }
 
+// play runs a scenario, and ends it like a campaign. The trial's first seed is the scenario's own.
+func (t trial) play(s scenario) *Result {
+	s.config.Seed += t.seed - 1
+	return t.inBubble(s.config, func(config Config) *Result {
+		return run(config, func(c *Cluster, h *history) { s.play(&stage{c, h}) })
+	})
+}
+
+// TestScenarios plays all scenarios, or with -short every tenth. QUORATE_SIM_SAMPLE says which ones.
 func TestScenarios(t *testing.T) {
-	for _, s := range scenarios {
+	parallel(t)
+	sample := envInt(t, "QUORATE_SIM_SAMPLE", 1)
+	for i, s := range scenarios {
+		if testing.Short() && i%10 != sample%10 {
+			continue
+		}
 		t.Run(s.name, func(t *testing.T) {
-			for _, wrong := range playIn(t, s) {
-				t.Error(wrong)
-			}
+			simulate(t, 1, func(t trial) {
+				result := t.play(s)
+				t.report(result, result.Check())
+			})
 		})
 	}
 }
@@ -166,7 +152,6 @@ func hangingDisk(s *stage) {
 // loop, as in the library's own transport, the later term has two leaders (hashicorp/raft #695).
 func slowDisk(s *stage) {
 	time.Sleep(5 * time.Second)
-	heartbeats := s.heartbeatBytes()
 	_, others := s.leader()
 	a, b := others[0], others[1]
 	s.slowTo(a, 800*time.Millisecond)
@@ -179,19 +164,18 @@ func slowDisk(s *stage) {
 		switch {
 		case to != a.ID():
 			return true
-		case told || from != b.ID() || m != peer.MethodAppendEntries || len(req) > heartbeats || !isOf(req, onlyShard):
+		case told || from != b.ID() || m != peer.MethodAppendEntries || !isHeartbeat(req) || !isOf(req, onlyShard):
 			return false
 		}
 		told = true
 		return true
 	})
 	s.replica(b).Stand()
-	log := s.config.Logger.Handler().(*sluggishLog)
-	log.slow("entering leader state", a.name, time.Second)
+	s.late.line.Store(&slowLine{"entering leader state", a.name, onlyShard, time.Second})
 	time.Sleep(1200 * time.Millisecond)
 	a.Stall(false)
 	time.Sleep(time.Second)
-	log.slow("", "", 0)
+	s.late.line.Store(nil)
 	s.net.SetFilter(nil)
 	for i := range 20 {
 		for _, n := range s.nodes {
@@ -204,6 +188,9 @@ func slowDisk(s *stage) {
 // sender: eight bytes of the node, then the shard.
 func isOf(req []byte, shard kv.ShardID) bool { return len(req) > 9 && req[9] == byte(shard) }
 
+// isHeartbeat reports whether an append has no previous index and term, no commit index and no entries.
+func isHeartbeat(req []byte) bool { return bytes.HasSuffix(req, []byte{0, 0, 0, 0}) }
+
 // slowTo delays all messages to a node.
 func (s *stage) slowTo(n *Node, d time.Duration) {
 	for _, other := range s.nodes {
@@ -212,69 +199,6 @@ func (s *stage) slowTo(n *Node, d time.Duration) {
 		}
 	}
 }
-
-// heartbeatBytes returns the size of a heartbeat, the smallest message of a leader.
-func (s *stage) heartbeatBytes() int {
-	var mu sync.Mutex
-	least := 1 << 30
-	s.net.SetFilter(func(_, _ kv.NodeID, m peer.Method, req []byte) bool {
-		mu.Lock()
-		defer mu.Unlock()
-		if m == peer.MethodAppendEntries {
-			least = min(least, len(req))
-		}
-		return true
-	})
-	time.Sleep(2 * time.Second)
-	s.net.SetFilter(nil)
-	mu.Lock()
-	defer mu.Unlock()
-	return least
-}
-
-// sluggishLog is a log that is slow to accept chosen lines.
-type sluggishLog struct {
-	attrs  string
-	shared *sluggishness // with all handlers that WithAttrs returned
-}
-
-type sluggishness struct {
-	mu            sync.Mutex
-	message, node string
-	by            time.Duration
-}
-
-// slow chooses the lines of a node's data shard.
-func (l *sluggishLog) slow(message, node string, by time.Duration) {
-	l.shared.mu.Lock()
-	defer l.shared.mu.Unlock()
-	l.shared.message, l.shared.node, l.shared.by = message, node, by
-}
-
-func (l *sluggishLog) Enabled(context.Context, slog.Level) bool { return true }
-
-func (l *sluggishLog) Handle(_ context.Context, r slog.Record) error {
-	s := l.shared
-	s.mu.Lock()
-	hit := s.message != "" && strings.Contains(r.Message, s.message) && strings.Contains(l.attrs, "process="+s.node+" ") &&
-		strings.Contains(l.attrs, "shard="+onlyShard.String()+" ")
-	by := s.by
-	s.mu.Unlock()
-	if hit {
-		time.Sleep(by)
-	}
-	return nil
-}
-
-func (l *sluggishLog) WithAttrs(attrs []slog.Attr) slog.Handler {
-	out := &sluggishLog{attrs: l.attrs, shared: l.shared}
-	for _, a := range attrs {
-		out.attrs += a.String() + " "
-	}
-	return out
-}
-
-func (l *sluggishLog) WithGroup(string) slog.Handler { return l }
 
 // requestOverInstall: a request is applied. A follower that has missed it receives it in a
 // snapshot and becomes the leader. The repeated request must then be answered from memory, not
@@ -317,7 +241,7 @@ func requestOverInstall(s *stage) {
 	again, err := add(late)
 	switch {
 	case err != nil || again.Result.Ops[0].Number != 1 || !again.Replayed:
-		s.watch.violation("the request again: %v, %v", again, err)
+		s.watch.violation("C9: the request again: %v, %v", again, err)
 	case s.installs() == 0:
 		s.watch.violation("nothing was installed")
 	}

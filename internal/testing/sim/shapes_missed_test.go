@@ -15,7 +15,7 @@ import (
 // A node is cut off while a shard is split, until its replica of the parent needs a snapshot. It
 // never sees the split, and must get its replica of the child nevertheless.
 func TestSplitThatOneNodeDoesNotSee(t *testing.T) {
-	inCluster(t, 7, func(c *Cluster, a *adders) {
+	inCluster(t, func(t *testing.T, c *Cluster, a *adders) {
 		_, followers := (&stage{c, nil}).leader()
 		late := followers[0]
 		c.net.Isolate(late.ID(), true)
@@ -84,7 +84,7 @@ func TestSplitThatOneNodeDoesNotSee(t *testing.T) {
 
 // A merge that was carried out cannot be refused any more: its right shard would be allowed to go on.
 func TestRefusalAfterTheMerge(t *testing.T) {
-	inCluster(t, 1, func(c *Cluster, a *adders) {
+	inCluster(t, func(t *testing.T, c *Cluster, a *adders) {
 		err := split(c, placement.SplitOrder{Key: []byte("m")})
 		left := descriptorOf(c, onlyShard).Generation
 		if err == nil {

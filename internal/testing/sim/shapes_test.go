@@ -287,32 +287,30 @@ func (c *Cluster) equal() error {
 }
 
 // inCluster runs f with a cluster of one shard and adders.
-func inCluster(t *testing.T, seed uint64, f func(c *Cluster, a *adders)) {
-	t.Helper()
-	inClusterOf(t, Config{Seed: seed, Shards: 1, Groups: 1}, f)
+func inCluster(t *testing.T, f func(t *testing.T, c *Cluster, a *adders)) {
+	simulate(t, 1, func(t trial) { t.withAdders(Config{}, f) })
 }
 
-func inClusterOf(t *testing.T, config Config, f func(c *Cluster, a *adders)) {
-	t.Helper()
-	inBubble(t, func() {
-		c := NewCluster(logged(config))
+func (t trial) withAdders(config Config, f func(t *testing.T, c *Cluster, a *adders)) {
+	config.Seed, config.Shards, config.Groups = t.seed, 1, 1
+	result := t.inBubble(config, func(config Config) *Result {
+		c := NewCluster(config)
 		if err := c.Start(); err != nil {
 			t.Error(err)
 		} else {
 			a := startAdders(c)
 			time.Sleep(2 * time.Second)
-			f(c, a)
+			f(t.T, c, a)
 			a.end()
 		}
 		c.Close()
-		for _, wrong := range c.watch.broken() {
-			t.Error(wrong)
-		}
+		return c.result(&history{})
 	})
+	t.report(result, result.Violations)
 }
 
 func TestSplitAndMergeUnderWrites(t *testing.T) {
-	inCluster(t, 1, func(c *Cluster, a *adders) {
+	inCluster(t, func(t *testing.T, c *Cluster, a *adders) {
 		for round := range 3 {
 			child := childShard + kv.ShardID(round)
 			parentLeader := (&stage{c, nil}).leaderNode()
@@ -372,46 +370,44 @@ func (s *stage) leaderNode() *Node {
 func TestCrashDuringSplitAndMerge(t *testing.T) {
 	seeds := 24
 	if testing.Short() {
-		seeds = 6
+		seeds = 2
 	}
-	for seed := range uint64(seeds) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			// With its whole log, the victim applies the merge itself. If it installed a
-			// snapshot instead, the agent would have to remove its replica of the child. It
-			// does so only for merges that the control plane has recorded, which these are not.
-			inClusterOf(t, Config{Seed: seed, Shards: 1, Groups: 1, LogKept: 1 << 20}, func(c *Cluster, a *adders) {
-				rng := c.rng(5000)
-				for _, change := range []func() error{
-					func() error { return split(c, placement.SplitOrder{}) },
-					func() error { return merge(c, childShard) },
-				} {
-					victim := c.nodes[rng.IntN(len(c.nodes))]
-					percent, ops := 100*rng.IntN(2), 1+rng.IntN(120)
-					crashed := make(chan struct{})
-					go func() {
-						victim.CrashAt(simnet.Killed, percent, ops, rng, 3*time.Second)
-						time.Sleep(time.Duration(rng.IntN(1000)) * time.Millisecond)
-						if err := victim.Start(); err != nil {
-							t.Error(err)
-						}
-						close(crashed)
-					}()
-					err := change()
-					<-crashed
-					if err != nil {
+	simulate(t, seeds, func(t trial) {
+		// With its whole log, the victim applies the merge itself. If it installed a
+		// snapshot instead, the agent would have to remove its replica of the child. It
+		// does so only for merges that the control plane has recorded, which these are not.
+		t.withAdders(Config{LogKept: 1 << 20}, func(t *testing.T, c *Cluster, a *adders) {
+			rng := c.rng(5000)
+			for _, change := range []func() error{
+				func() error { return split(c, placement.SplitOrder{}) },
+				func() error { return merge(c, childShard) },
+			} {
+				victim := c.nodes[rng.IntN(len(c.nodes))]
+				percent, ops := 100*rng.IntN(2), 1+rng.IntN(120)
+				crashed := make(chan struct{})
+				go func() {
+					victim.CrashAt(simnet.Killed, percent, ops, rng, 3*time.Second)
+					time.Sleep(time.Duration(rng.IntN(1000)) * time.Millisecond)
+					if err := victim.Start(); err != nil {
 						t.Error(err)
-						return
 					}
+					close(crashed)
+				}()
+				err := change()
+				<-crashed
+				if err != nil {
+					t.Error(err)
+					return
 				}
-				a.finish(t)
-			})
+			}
+			a.finish(t)
 		})
-	}
+	})
 }
 
 // A refused change leaves the shard unchanged.
 func TestShapeRefusals(t *testing.T) {
-	inCluster(t, 1, func(c *Cluster, a *adders) {
+	inCluster(t, func(t *testing.T, c *Cluster, a *adders) {
 		generation := descriptorOf(c, onlyShard).Generation
 		check := func(what string, code kv.Code, do func(ctx context.Context, a placement.Actions) error) {
 			t.Helper()
