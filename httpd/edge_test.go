@@ -3,6 +3,7 @@ package httpd
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -65,18 +66,20 @@ func TestHalfClosedConnectionsAreAnswered(t *testing.T) {
 // The request of a client that has gone away ends before its deadline.
 func TestRequestsEndAfterTheirClient(t *testing.T) {
 	r := newRig(t, func(o *Options) { o.Limits.CloseGrace = time.Millisecond })
-	entered, ended := make(chan struct{}), make(chan struct{})
+	entered, ended := make(chan struct{}), make(chan error)
 	r.data.fail = func(ctx context.Context, _ string) error {
 		entered <- struct{}{}
 		<-ctx.Done()
-		ended <- struct{}{}
+		ended <- ctx.Err()
 		return ctx.Err()
 	}
-	for _, extra := range bothPaths {
+	for path, extra := range bothPaths {
 		c := r.dial().write(request("GET", keyPrefix+"k", "Host: x\r\nQuorate-Timeout: 1m\r\n"+extra, ""))
 		<-entered
 		_ = c.Close()
-		<-ended
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: the request ended with %v", path, err)
+		}
 	}
 }
 

@@ -178,15 +178,19 @@ func TestLogShortenedByALeader(t *testing.T) {
 // TestForgottenVote: a replica whose log store has lost a vote must not vote again in that term.
 func TestForgottenVote(t *testing.T) {
 	bubble(t, 3, func(c *testCluster) {
+		old := c.leader()
+		c.mustPut(old, "k", "v")
+		c.down(old.id.Node) // the next leader needs the vote of the third node
 		l := c.leader()
-		c.mustPut(l, "k", "v")
+		c.up(old.id.Node)
+		c.mustPut(l, "k", "w")
 		pause(time.Second)
-		id := l.id.Node%3 + 1
+		id := 1 + 2 + 3 - old.id.Node - l.id.Node
 		c.down(id)
 		log := c.nodes[id].logs.store(c.members(testShard, 3)[id-1].ID)
 		voted, err := log.GetUint64(keyLastVoteTerm)
 		if err != nil || voted == 0 {
-			t.Skipf("node %s has not voted: %d, %v", id, voted, err)
+			t.Fatalf("node %s has not voted: %d, %v", id, voted, err)
 		}
 		for _, key := range [][]byte{keyLastVoteTerm, keyCurrentTerm} {
 			if err := log.SetUint64(key, voted-1); err != nil {

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -199,7 +200,9 @@ func TestGreedyPeersAreGivenUp(t *testing.T) {
 			break
 		}
 	}
-	await(t, "end", ended)
+	if err := await(t, "end", ended); !errors.Is(err, errGreedy) {
+		t.Errorf("the connection ended with %v", err)
+	}
 	reach(t, n.started(t, 1), 2)
 }
 
