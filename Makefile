@@ -2,30 +2,34 @@
 
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+BINARY  ?= bin/quorate
 LDFLAGS := -s -w -X main.release=$(VERSION)
 
-.PHONY: help build release vulncheck test check soak deps bench-compare bench-scale bench-regions proto clean
+.PHONY: help build release vulncheck test check replay soak deps bench-compare bench-scale bench-regions proto clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # With gRPC's tracing pages, the linker would keep every unused method: 8 MB of the binary.
 build: ## bin/quorate, one static binary
-	CGO_ENABLED=0 $(GO) build -trimpath -tags grpcnotrace -ldflags '$(LDFLAGS)' -o bin/quorate ./cmd/quorate
+	CGO_ENABLED=0 $(GO) build -trimpath -tags grpcnotrace -ldflags '$(LDFLAGS)' -o $(BINARY) ./cmd/quorate
 
 release: ## dist/: archives for Linux and macOS, .deb, .rpm and checksums
 	./scripts/release.sh '$(VERSION)'
 
-test: ## format, short unit tests, and a smoke test with three real nodes: six minutes uncached
+test: ## format, short unit tests, and a smoke test with three real nodes: four minutes uncached
 	./scripts/test.sh fmt short smoke
 
-check: ## all checks that a change must pass: up to an hour
-	./scripts/test.sh fmt short smoke lint linters unit race sim planted fuzz openapi upgrade blackbox etcd install dashboards browser docker
+check: test ## all checks that a change must pass: half an hour
+	./scripts/test.sh blackbox upgrade hostile etcd install dashboards browser docker openapi unit race + compile sim planted lint linters
+
+replay: ## repeat a simulation, with the nodes' logs: make replay TEST=TestCampaign SEED=7
+	@./scripts/sim.sh --replay '$(TEST)' '$(SEED)'
 
 vulncheck: ## look for known vulnerabilities in the code that is used (needs the network)
 	"$$($(GO) -C tools/release tool -n govulncheck)" ./...
 
-soak: ## long campaigns, scale, latencies under attack: hours
+soak: ## new seeds, fuzzing, Kubernetes, scale, latencies under attack: hours
 	./scripts/soak.sh
 
 deps: ## install what the tests need (Debian packages, as root)

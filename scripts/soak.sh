@@ -2,16 +2,17 @@
 # Runs the long tests. They take hours; these variables set how many.
 #
 #   QUORATE_SOAK       multiplies repetitions in tests (kills, pauses, random crashes): 25
-#   QUORATE_SIM_SEEDS  runs of the simulator, QUORATE_SIM_OPS operations each: 100, 21000
+#   QUORATE_SIM_SEEDS  runs of each campaign; a tenth as many of each scenario: 100
+#   QUORATE_SIM_OPS    operations of a run, in place of each campaign's own number
 #   QUORATE_SIM_FIRST  the first seed; by default from the clock, so that each soak differs
 #   FUZZ_TIME          for each fuzz target: 5m
 #   QUORATE_SCALE_MIB  how much data the scale test loads, if the disk has space: 2048
 #   SOAK_ROUNDS        how often to repeat everything: 1
 . "$(dirname "$0")/lib.sh"
 
-: "${QUORATE_SOAK:=25}" "${QUORATE_SIM_SEEDS:=100}" "${QUORATE_SIM_OPS:=21000}" "${QUORATE_SIM_FIRST:=$(date +%s)}"
+: "${QUORATE_SOAK:=25}" "${QUORATE_SIM_SEEDS:=100}" "${QUORATE_SIM_FIRST:=$(date +%s)}"
 : "${FUZZ_TIME:=5m}" "${SOAK_ROUNDS:=1}" "${QUORATE_SCALE_MIB:=2048}"
-export QUORATE_SCALE_MIB QUORATE_SOAK QUORATE_SIM_SEEDS QUORATE_SIM_OPS QUORATE_SIM_FIRST
+export QUORATE_SCALE_MIB QUORATE_SOAK QUORATE_SIM_SEEDS QUORATE_SIM_FIRST
 
 failed=()
 mkdir -p tmp/soak
@@ -25,17 +26,19 @@ try() {
 
 for round in $(seq "$SOAK_ROUNDS"); do
   say "round $round of $SOAK_ROUNDS, first seed $QUORATE_SIM_FIRST"
-  # Each run takes seconds; a run that hangs must not block the others.
-  try "simulator" go_test -timeout $((5 + 2 * QUORATE_SIM_SEEDS))m -run TestCampaign ./internal/testing/sim/...
-  QUORATE_SIM_SICK=$QUORATE_SIM_SEEDS try "sick machines" go_test -timeout $((5 + QUORATE_SIM_SEEDS))m -run TestSickCampaign ./internal/testing/sim
+  try "campaigns" ./scripts/sim.sh -v -timeout 0 -run 'Campaign$|^TestRules$'
+  QUORATE_SIM_SEEDS=$(((QUORATE_SIM_SEEDS + 9) / 10)) QUORATE_SIM_TWICE=1 \
+    try "scenarios twice" ./scripts/sim.sh -timeout 0 -skip 'Campaign$|^TestRules$|^TestPlanted$'
+  QUORATE_SIM_SEEDS=1 try "scenarios with the race detector" env CGO_ENABLED=1 go test -race -timeout 0 -run TestScenarios ./internal/testing/sim
   try "storage crashes" go_test -timeout 0 ./raftnode/... ./store/...
   try "access against its oracle" go_test -timeout 0 -run "Oracle|NoDifference" ./internal/access ./httpd
-  try "real processes" go_test -p 1 -timeout 0 -tags blackbox ./test/blackbox/...
-  try "scale" go_test -timeout 0 -tags blackbox ./test/scale/...
+  try "real processes" go_test -p 1 -timeout 0 -tags "$tags,blackbox" ./test/blackbox/...
+  try "scale" go_test -timeout 0 -tags "$tags,blackbox" ./test/scale/...
   # These need root, and 15 GB in the temporary directory.
-  QUORATE_DISKS="3000 10000 1" try "five disks with one copy" go_test -timeout 0 -tags blackbox -run TestFiveDisks ./test/blackbox
-  QUORATE_DISKS="3000 3300 3" try "five disks with three copies" go_test -timeout 0 -tags blackbox -run TestFiveDisks ./test/blackbox
-  try "hostile load" go_test -timeout 0 -tags blackbox ./test/hostile/...
+  QUORATE_DISKS="3000 10000 1" try "five disks with one copy" go_test -timeout 0 -tags "$tags,blackbox" -run TestFiveDisks ./test/blackbox
+  QUORATE_DISKS="3000 3300 3" try "five disks with three copies" go_test -timeout 0 -tags "$tags,blackbox" -run TestFiveDisks ./test/blackbox
+  try "hostile load" go_test -timeout 0 -tags "$tags,blackbox" ./test/hostile/...
+  try "kubernetes" ./scripts/test.sh kubernetes
   try "fuzz" ./scripts/fuzz.sh "$FUZZ_TIME"
   QUORATE_SIM_FIRST=$((QUORATE_SIM_FIRST + QUORATE_SIM_SEEDS))
 done

@@ -27,5 +27,5 @@ if grep '^- ' "$work/changes" | grep -vE "$may_change"; then
   code=1
 fi
 
-QUORATE_RELEASES=$work go test -count=1 -timeout 10m -tags blackbox -run '^TestRelease(Rolls|Of)' ./test/blackbox || code=1
+QUORATE_RELEASES=$work go test -vet=off -count=1 -parallel 3 -timeout 10m -tags "$tags,blackbox" -run '^TestRelease(Rolls|Of)' ./test/blackbox || code=1
 exit $code

@@ -68,6 +68,7 @@ func (g *guarded) waitReady(t *testing.T) {
 
 // TestTokens creates, uses and revokes tokens on real nodes, and checks them after a restart.
 func TestTokens(t *testing.T) {
+	t.Parallel()
 	g := startGuarded(t)
 	for i := 1; i <= g.Size; i++ {
 		for _, path := range []string{"/v1/kv/app/k", "/v1/kv?prefix=app/", "/v1/cluster", "/v1/tokens"} {
@@ -209,6 +210,7 @@ func testAuditRoute(t *testing.T, g *guarded, made string) {
 
 // TestANodeInTheDarkRefusesTokens takes longer than CI has.
 func TestANodeInTheDarkRefusesTokens(t *testing.T) {
+	t.Parallel()
 	if os.Getenv("QUORATE_SOAK") == "" {
 		t.Skip("waits for " + kv.AccessStaleAfter.String() + ": QUORATE_SOAK")
 	}

@@ -22,6 +22,7 @@ import (
 // node is killed. It restores the backup into a smaller cluster: every key is as it was at the
 // backup's version, and no money is missing.
 func TestBackup(t *testing.T) {
+	t.Parallel()
 	_, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{})
 	b := openBank(t, c, seed)

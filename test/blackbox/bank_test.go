@@ -20,6 +20,7 @@ import (
 // TestBankSurvives kills and pauses nodes, which coordinate transactions over several shards and
 // decide them, while money is transferred. Nothing is lost, and no account stays locked.
 func TestBankSurvives(t *testing.T) {
+	t.Parallel()
 	random, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{})
 	b := openBank(t, c, seed)

@@ -24,6 +24,7 @@ import (
 // TestBuildCaches: ccache and Bazel can keep their results in Quorate, as docs/build-caches.md
 // describes, with and without tokens.
 func TestBuildCaches(t *testing.T) {
+	t.Parallel()
 	open := harness.Start(t, harness.Shape{Nodes: 1})
 	closed := startSecured(t, false)
 	for name, at := range map[string]struct{ address, user string }{

@@ -41,6 +41,7 @@ func spoil(t *testing.T, pattern string, offsets func(size int) []int) {
 // TestDamagedFiles damages the files of one node, some at a time. It must get whole again by itself, or
 // say what to do.
 func TestDamagedFiles(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 2})
 	for i := range 100 {
 		value := make([]byte, 4000)
@@ -105,6 +106,7 @@ func TestDamagedFiles(t *testing.T) {
 
 // TestClonedNode starts a copy of a running node's data directory.
 func TestClonedNode(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 2, Plain: true})
 	clone := filepath.Join(t.TempDir(), "clone")
 	c.Pause(t, 3) // a snapshot of its disk

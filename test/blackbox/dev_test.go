@@ -159,6 +159,7 @@ func (d *devRun) url(node int, path string) string {
 // TestDev runs the default cluster, and ends it as Ctrl-C does: the whole
 // foreground process group gets SIGINT.
 func TestDev(t *testing.T) {
+	t.Parallel()
 	d := startDev(t, harness.FreePorts(t, 5, devPeerOffset))
 	d.waitReady(t, 5, 8, 3)
 	for node := 1; node <= 5; node++ {
@@ -221,6 +222,7 @@ func testDevDeath(t *testing.T, d *devRun) {
 
 // TestDevKeepsData starts dev twice on one folder; SIGTERM ends it.
 func TestDevKeepsData(t *testing.T) {
+	t.Parallel()
 	dir, port := t.TempDir(), harness.FreePorts(t, 3, devPeerOffset)
 	for round := range 2 {
 		d := startDev(t, port, "--nodes", "3", "--shards", "4", "--data-dir", dir)
@@ -245,6 +247,7 @@ func TestDevKeepsData(t *testing.T) {
 // TestDevKilled kills dev itself, which then cannot stop its nodes: they must notice. It serves
 // HTTPS and prints how to trust it.
 func TestDevKilled(t *testing.T) {
+	t.Parallel()
 	d := startDev(t, harness.FreePorts(t, 1, devPeerOffset), "--nodes", "1", "--shards", "1", "--tls")
 	d.waitReady(t, 1, 1, 1)
 	testDevTrust(t, d)
@@ -284,6 +287,7 @@ func testDevTrust(t *testing.T, d *devRun) {
 
 // TestDevStoppedEarly ends dev before it is ready.
 func TestDevStoppedEarly(t *testing.T) {
+	t.Parallel()
 	d := startDev(t, harness.FreePorts(t, 3, devPeerOffset), "--nodes", "3")
 	<-d.lines // the heading of the table: all processes are started
 	if err := d.cmd.Process.Signal(os.Interrupt); err != nil {
@@ -298,6 +302,7 @@ func TestDevStoppedEarly(t *testing.T) {
 }
 
 func TestDevUsage(t *testing.T) {
+	t.Parallel()
 	for _, test := range [][]string{
 		{"--nodes", "0"}, {"--nodes", "51"}, {"--nodes", "x"}, {"--port", "0"}, {"--port", "65500"},
 		{"--shards", "0"}, {"--shards", "-1"}, {"--shards", "100000"}, {"--nodes", "2", "--replication-factor", "3"},
@@ -314,6 +319,7 @@ func TestDevUsage(t *testing.T) {
 
 // TestDevPortInUse occupies a port that dev needs.
 func TestDevPortInUse(t *testing.T) {
+	t.Parallel()
 	port := harness.FreePorts(t, 3, devPeerOffset)
 	for _, taken := range []int{port + 1, port + devPeerOffset + 2} {
 		t.Run(strconv.Itoa(taken), func(t *testing.T) {
@@ -334,6 +340,7 @@ func TestDevPortInUse(t *testing.T) {
 // TestDevAddNode adds a node to a running dev, which stops it with the others and
 // starts it again with them.
 func TestDevAddNode(t *testing.T) {
+	t.Parallel()
 	port := harness.FreePorts(t, 4, devPeerOffset)
 	dir := t.TempDir()
 	for round := range 2 {

@@ -19,6 +19,7 @@ import (
 // TestDevAuth: dev prints the root token of a new cluster once. Commands find it with the
 // printed line, and other users cannot read it.
 func TestDevAuth(t *testing.T) {
+	t.Parallel()
 	dir, port := filepath.Join(t.TempDir(), "data"), harness.FreePorts(t, 3, devPeerOffset)
 	d := startDev(t, port, "--auth", "--nodes", "1", "--shards", "1", "--data-dir", dir)
 	d.waitReady(t, 1, 1, 1)

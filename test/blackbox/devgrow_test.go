@@ -47,6 +47,7 @@ type devGrown struct {
 // takes replicas and serves like the others, also after a restart. One that was removed
 // is no reason not to start again, though dev was stopped before it noticed.
 func TestDevGrowsWithAuth(t *testing.T) {
+	t.Parallel()
 	for _, scheme := range []string{"http", "https"} {
 		t.Run(scheme, func(t *testing.T) {
 			d := startDevGrown(t, scheme)

@@ -18,6 +18,7 @@ import (
 // TestFollow archives the changes of a bank while a node is killed, with interruptions. It restores
 // several moments: every key is as it was, and no money is missing.
 func TestFollow(t *testing.T) {
+	t.Parallel()
 	_, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{})
 	b := openBank(t, c, seed)

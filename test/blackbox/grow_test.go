@@ -89,6 +89,7 @@ func waitRemoved(t testing.TB, c *harness.Cluster, i int) {
 // removes another and then the dead one: the clients notice nothing, nothing that was
 // acknowledged is lost, and each time the data is shared evenly afterwards.
 func TestGrowAndShrink(t *testing.T) {
+	t.Parallel()
 	random, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{Spare: 2})
 	c.Configure(t, client.ConfigChange{DeadGrace: ptr(client.Duration(grace))})
@@ -176,6 +177,7 @@ func testNeverAgain(t *testing.T, c *harness.Cluster, removed int) {
 // TestRemoveOutlivesMetaLeader kills the meta shard's leader while a node is being removed: the
 // operation continues under the next one.
 func TestRemoveOutlivesMetaLeader(t *testing.T) {
+	t.Parallel()
 	_, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{Nodes: 6})
 	// One move at a time, so that the removal takes long enough.

@@ -18,6 +18,7 @@ import (
 // TestHTTPS serves one node over HTTPS with the cluster's certificate: the command line and the
 // client reach it with the output of 'quorate cert', and not without it or over plain HTTP.
 func TestHTTPS(t *testing.T) {
+	t.Parallel()
 	dir, port := t.TempDir(), harness.FreePorts(t, 2, 0)
 	secret, ca := filepath.Join(dir, "secret"), filepath.Join(dir, "ca.pem")
 	if f := harness.Run(t, "secret", "new", "--out", secret); f.Code != 0 {
@@ -66,6 +67,7 @@ func TestHTTPS(t *testing.T) {
 
 // TestInsecureIsLoud: a node with --insecure reports it everywhere.
 func TestInsecureIsLoud(t *testing.T) {
+	t.Parallel()
 	dir, port := t.TempDir(), harness.FreePorts(t, 2, 0)
 	n := startAlone(t, "--data-dir", dir, "--insecure", "--replication-factor", "1", "--http-listen", fmt.Sprintf(":%d", port),
 		"--http-advertise", fmt.Sprintf("127.0.0.1:%d", port), "--peer-listen", fmt.Sprintf("127.0.0.1:%d", port+1))

@@ -22,6 +22,7 @@ const half, twelfth = harness.CertLife / 2, harness.CertLife / 12
 // all of them and the authority under load: no request fails, and connections by what
 // was there before end.
 func TestCertificatesOfOnesOwn(t *testing.T) {
+	t.Parallel()
 	f, old, next := harness.CertFiles{Dir: t.TempDir()}, harness.NewAuthority(t, "old", half), harness.NewAuthority(t, "next", half)
 	nodes := []string{"1", "2", "3"}
 	for _, node := range nodes {
@@ -74,6 +75,7 @@ func metricOfEnd(use string, end time.Time) string {
 // TestCertificatesForClients: a node with certificate files for HTTPS and an authority for
 // client certificates reports when each of them expires.
 func TestCertificatesForClients(t *testing.T) {
+	t.Parallel()
 	f, o, port := harness.CertFiles{Dir: t.TempDir()}, harness.NewAuthority(t, "operator", twelfth), harness.FreePorts(t, 2, 0)
 	f.Trust(t, "x", o)
 	f.Issue(t, "x", "quorate://any/web", o, twelfth)
@@ -96,6 +98,7 @@ func TestCertificatesForClients(t *testing.T) {
 
 // TestPeerFilesThatCannotBeUsed: a node refuses to start with unusable files, and explains why.
 func TestPeerFilesThatCannotBeUsed(t *testing.T) {
+	t.Parallel()
 	f, o := harness.CertFiles{Dir: t.TempDir()}, harness.NewAuthority(t, "operator", half)
 	for words, name := range map[string]string{
 		"is for a client, not for a node": "quorate://prod/client",

@@ -41,6 +41,7 @@ func awaitFile(t *testing.T, path string) {
 // TestLockHasOneWorker ends holders in many ways. Each job has a process in another session that ignores
 // SIGTERM, and the next holder must find that process gone.
 func TestLockHasOneWorker(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 1, Shards: 1})
 	var cut atomic.Bool
 	node, _ := url.Parse(c.Endpoint(1))
@@ -89,6 +90,7 @@ func TestLockHasOneWorker(t *testing.T) {
 
 // TestLockAtATerminal: the command reads the terminal and inherited descriptors, and handles Ctrl-C itself.
 func TestLockAtATerminal(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 1, Shards: 1})
 	keyboard, terminal := openTerminal(t)
 	dir := t.TempDir()

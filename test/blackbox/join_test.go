@@ -19,6 +19,7 @@ import (
 // TestRefusals starts nodes that must not join a cluster. Each must give a clear reason, and the
 // cluster continues.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 2})
 	t.Run("a name that is taken", func(t *testing.T) {
 		refused(t, newNode(t, c, t.TempDir(), "node2"), 1, `"node2"`)

@@ -18,6 +18,7 @@ import (
 // TestLifeOfAKeyspace creates a keyspace, uses it together with other keys, kills a node, drops the
 // keyspace and creates it again.
 func TestLifeOfAKeyspace(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 2})
 	until := func(method, path, body string, status int, text string) string {
 		t.Helper()

@@ -21,6 +21,7 @@ import (
 // that was acknowledged is lost, nothing is applied twice, no read is stale, and
 // writes go on.
 func TestKills(t *testing.T) {
+	t.Parallel()
 	random, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{})
 	k := startCampaign(t, c, 10, limit, seed)
@@ -112,6 +113,7 @@ func reportGaps(t testing.TB, what string, gaps []time.Duration) {
 // TestKillsWhileOneIsDown kills and starts nodes without waiting for the others to
 // have caught up, two down at a time: shards may stop, but nothing may go wrong.
 func TestKillsWhileOneIsDown(t *testing.T) {
+	t.Parallel()
 	random, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{})
 	// Shards that have stopped must not block all clients for long.
@@ -140,6 +142,7 @@ func TestKillsWhileOneIsDown(t *testing.T) {
 // TestRestartOfAll stops the whole cluster under load, once in good order and once
 // by SIGKILL, and starts it again.
 func TestRestartOfAll(t *testing.T) {
+	t.Parallel()
 	_, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{})
 	k := startCampaign(t, c, 10, limit, seed)

@@ -21,6 +21,7 @@ import (
 // TestLeasesAndTheirBackup uses a keyspace through the command line and the client, and restores it into
 // another cluster with its revisions and leases.
 func TestLeasesAndTheirBackup(t *testing.T) {
+	t.Parallel()
 	from, ctx := harness.Start(t, harness.Shape{Nodes: 1, Shards: 1}), t.Context()
 	db := from.Admin()
 	quorate(t, from, "keyspaces", "create", "app", "--quota", "1MiB")
@@ -87,6 +88,7 @@ func itemsWithoutVersions(t *testing.T, c *client.Client) (all []client.Item) {
 }
 
 func TestPythonKeyspaces(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 1, Shards: 1})
 	if err := <-startPython(t, "test_keyspaces", "QUORATE_ENDPOINT="+strings.Join(c.Endpoints(), ",")); err != nil {
 		t.Fatal(err)
@@ -95,6 +97,7 @@ func TestPythonKeyspaces(t *testing.T) {
 
 // TestFollowingAKeyspace creates a keyspace while a backup follows the cluster.
 func TestFollowingAKeyspace(t *testing.T) {
+	t.Parallel()
 	from, dir := harness.Start(t, harness.Shape{Nodes: 1, Shards: 1}), t.TempDir()
 	target, err := backup.OpenTarget(dir, os.Getenv)
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 // takes over, and the command of the first, which goes on writing, is refused. Lock and data lie in
 // different shards.
 func TestLockChangesHands(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 2})
 	shards := c.Layout(t).Shards
 	key, data := harness.KeyIn(&shards[1], "lock"), harness.KeyIn(&shards[0], "data")

@@ -19,6 +19,7 @@ import (
 // TestLostJoiner lets a second node join a single node and then destroys it: the first node
 // continues, can remove the second, and has all its data after a restart.
 func TestLostJoiner(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 1, Shards: 2, ReplicationFactor: 3, Spare: 1})
 	solo := c.Client(t, client.Config{Endpoints: []string{c.Endpoint(1)}})
 	write := func(key string) {
@@ -71,6 +72,7 @@ func TestLostJoiner(t *testing.T) {
 // TestRecoverFromACopy destroys the only voting node: its follower, which has a copy of the
 // data but no vote, becomes a new cluster.
 func TestRecoverFromACopy(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 1, Shards: 2, ReplicationFactor: 3, Spare: 1})
 	joiner := c.AddNode(t)
 	follower := c.Client(t, client.Config{Endpoints: []string{c.Endpoint(joiner)}})

@@ -23,6 +23,7 @@ const hurry = 2 * time.Second
 // with the correct outcome, the other shards continue, and everything acknowledged exists when
 // the nodes return.
 func TestTwoOfThreeDown(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{})
 	layout := c.WaitSettled(t)
 	writer := c.Client(t, client.Config{})

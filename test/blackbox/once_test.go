@@ -23,6 +23,7 @@ const counters = 96
 // its own counter go up by one each time: nothing is lost and nothing counted twice.
 // The puts are so many that the client combines them.
 func TestExactlyOnce(t *testing.T) {
+	t.Parallel()
 	random, _ := seeded(t)
 	c := harness.Start(t, harness.Shape{})
 	k := &adders{t: t, client: c.Client(t, client.Config{})}

@@ -18,6 +18,7 @@ import (
 
 // TestOperate does to a cluster under load what operators do from day to day.
 func TestOperate(t *testing.T) {
+	t.Parallel()
 	_, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{})
 	c.WaitBalanced(t, 5, 3)
@@ -153,6 +154,7 @@ func testRemoveRefused(t *testing.T, c *harness.Cluster) {
 // TestZones spreads replicas over three zones of two nodes each, and kills a node for
 // good: its replicas are rebuilt in its zone, as only that keeps three zones.
 func TestZones(t *testing.T) {
+	t.Parallel()
 	_, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{Nodes: 6, Zones: []string{"a", "b", "c"}})
 	c.Configure(t, client.ConfigChange{DeadGrace: ptr(client.Duration(grace))})

@@ -18,6 +18,7 @@ import (
 // TestPausedLeader stops a leader with SIGSTOP until the others have elected another, and sends
 // it reads when it wakes up and still believes that it leads: none may return old data.
 func TestPausedLeader(t *testing.T) {
+	t.Parallel()
 	random, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{})
 	k := startCampaign(t, c, 10, limit, seed)

@@ -16,6 +16,7 @@ import (
 // TestDeadNodeIsOneProblem kills one of five nodes, with many shards. `quorate problems`
 // names it in one warning, and nothing else.
 func TestDeadNodeIsOneProblem(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{})
 	c.WaitBalanced(t, 5, 3)
 	wait := func(what string, check func([]string) error) {

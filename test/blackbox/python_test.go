@@ -48,6 +48,7 @@ func startPython(t *testing.T, module string, env ...string) <-chan error {
 // TestPythonClient runs the tests of the Python client against three nodes, and kills one of
 // them: the leader of a counter, while the client counts.
 func TestPythonClient(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 2})
 	all := c.Client(t, client.Config{Timeout: kv.RequestTimeoutMax})
 	done := startPython(t, "test_quorate", "QUORATE_ENDPOINT="+strings.Join(c.Endpoints(), ","), "QUORATE_FAILOVER=1")
@@ -79,6 +80,7 @@ func TestPythonClient(t *testing.T) {
 
 // TestPythonFailures runs the tests against scripted nodes.
 func TestPythonFailures(t *testing.T) {
+	t.Parallel()
 	if err := <-startPython(t, "test_failures"); err != nil {
 		t.Fatal(err)
 	}
@@ -86,6 +88,7 @@ func TestPythonFailures(t *testing.T) {
 
 // TestPythonPackage installs the client in every documented way, and checks a program against its stubs.
 func TestPythonPackage(t *testing.T) {
+	t.Parallel()
 	for _, check := range [][]string{{"python3", "-c", "import ensurepip"}, {"mypy", "--version"}, {"git", "--version"}} {
 		if err := exec.Command(check[0], check[1:]...).Run(); err != nil {
 			sample.Unavailable(t, "%v: %v", check, err)
@@ -98,6 +101,7 @@ func TestPythonPackage(t *testing.T) {
 
 // TestPythonClientSecured runs the same tests, and those of the asyncio client, over HTTPS with a token.
 func TestPythonClientSecured(t *testing.T) {
+	t.Parallel()
 	n := startSecured(t, true)
 	for _, module := range []string{"test_quorate", "test_aio"} {
 		if err := <-startPython(t, module, "QUORATE_ENDPOINT="+n.endpoint, "QUORATE_TOKEN="+n.token, "QUORATE_CA_FILE="+n.ca); err != nil {

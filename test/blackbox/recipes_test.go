@@ -15,6 +15,7 @@ import (
 
 // TestRecipes runs the code in docs/recipes.md against three nodes.
 func TestRecipes(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("curl"); err != nil {
 		sample.Unavailable(t, "%v", err)
 	}

@@ -27,6 +27,7 @@ const last, returning = 1, 2
 // remaining two. The new cluster has all the data of that node, reports lost keys, refuses
 // nodes of the old cluster, grows again, and survives the loss of a node.
 func TestRecoverFromOneNode(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Spare: 2})
 	layout := c.WaitSettled(t)
 	all := c.Client(t, client.Config{})

@@ -56,6 +56,7 @@ func (d *devRun) succeeds(t *testing.T, node int, method, path, body string) {
 // TestRegionsFarApart: with default settings, nodes that are 400 ms apart found a cluster, serve,
 // know their distances, and survive the loss of one of them.
 func TestRegionsFarApart(t *testing.T) {
+	t.Parallel()
 	const apart = 400 * time.Millisecond
 	d, c := startRegions(t, apart, "eu", "us", "ap")
 	serve := func(nodes ...int) {

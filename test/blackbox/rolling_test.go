@@ -128,6 +128,7 @@ func (s *simpleClients) goOn(t testing.TB, n int64) {
 // TestRollingRestart restarts node after node, each drained before, and then each without
 // that, under load: no request fails.
 func TestRollingRestart(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 3})
 	c.WaitSettled(t)
 	for _, drained := range []bool{true, false} {

@@ -182,6 +182,7 @@ func terms(t *testing.T, c *harness.Cluster) map[string]string {
 // B. No request fails, and A is of no use afterwards. What was written is in none of the
 // bytes that pass the peer port.
 func TestSecretRotation(t *testing.T) {
+	t.Parallel()
 	old, begin := pki.NewSecret(), time.Now()
 	c := startWithSecret(t, old)
 	c.WaitSettled(t)

@@ -16,6 +16,7 @@ import (
 // TestRules sets two rules and waits until they are met, also after the leaders' node was killed and
 // started again.
 func TestRules(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 4, Shards: 1, Zones: []string{"us", "us", "us", "eu"}})
 	quorate(t, c, "put", "eu/ada", "1")
 	quorate(t, c, "rules", "set", "eu", "--prefix", "eu/", "--leader-zones", "eu")

@@ -25,6 +25,7 @@ const splitBytes = 2 << 20
 // hold, and merges shards again, while clients read, write and scan. No request fails, and no
 // scan misses or repeats a key.
 func TestSplits(t *testing.T) {
+	t.Parallel()
 	_, seed := seeded(t)
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 1, Args: []string{"--setting=history=2s"}})
 	w := startWorkload(t, c, 300, seed)

@@ -17,6 +17,7 @@ import (
 // TestWatch watches all keys while clients write, a shard is split, and each node is killed in turn.
 // Every acknowledged write arrives once, in order for each key, with the version that it replaced.
 func TestWatch(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 4})
 	w := &watched{acked: map[string]kv.Version{}, seen: map[string]kv.Version{}, began: make(chan struct{})}
 	ctx, cancel := context.WithCancel(t.Context())

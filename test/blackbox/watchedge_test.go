@@ -33,6 +33,7 @@ func firstEvent(t *testing.T, c *harness.Cluster, w client.Watch) (client.WatchE
 // TestCursorOfAnotherCluster takes cursors from one cluster to another, as happens after a cluster was
 // rebuilt from a backup.
 func TestCursorOfAnotherCluster(t *testing.T) {
+	t.Parallel()
 	cursor := func(c *harness.Cluster) client.Watch {
 		e, err := firstEvent(t, c, client.Watch{})
 		if err != nil || e.Cluster == "" {
@@ -71,6 +72,7 @@ func TestCursorOfAnotherCluster(t *testing.T) {
 
 // TestWatchThroughNginx has an nginx with default settings in front of a node.
 func TestWatchThroughNginx(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("nginx"); err != nil {
 		sample.Unavailable(t, "%v", err)
 	}

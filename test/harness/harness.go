@@ -66,8 +66,8 @@ var binary = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	path := filepath.Join(built, "quorate")
-	cmd := exec.Command("go", "build", "-o", path, "github.com/quorate-db/quorate/cmd/quorate")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // static: images hold it too
+	cmd := exec.Command("go", "build", "-trimpath", "-tags", "grpcnotrace", "-o", path, "github.com/quorate-db/quorate/cmd/quorate")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // as in a release
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build: %w\n%s", err, out)
 	}
@@ -81,10 +81,18 @@ const (
 	portLast  = 31000
 )
 
-// ports hands out every port at most once in a process.
+// ports hands out every port at most once in a process, and to one process at a time.
 type ports struct {
-	mu   sync.Mutex
-	next int
+	mu    sync.Mutex
+	next  int
+	locks *os.File // a process locks the byte of each of its ports until it ends
+}
+
+// reserve reports whether n ports are free, and keeps them from other test processes. A port also
+// looks free while its node is stopped.
+func (p *ports) reserve(first, n int) bool {
+	lock := syscall.Flock_t{Type: syscall.F_WRLCK, Start: int64(first), Len: int64(n)}
+	return syscall.FcntlFlock(p.locks.Fd(), syscall.F_SETLK, &lock) == nil && free(first, n)
 }
 
 var portSource ports
@@ -97,6 +105,10 @@ func FreePorts(t testing.TB, n, offset int) int {
 	defer portSource.mu.Unlock()
 	span := n + offset
 	if portSource.next == 0 {
+		var err error
+		if portSource.locks, err = os.OpenFile(filepath.Join(os.TempDir(), fmt.Sprint("quorate-test-ports-", os.Getuid())), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+			t.Fatal(err)
+		}
 		// Test binaries that run side by side begin at different places.
 		portSource.next = portFirst + os.Getpid()*131%(portLast-portFirst)
 	}
@@ -106,7 +118,7 @@ func FreePorts(t testing.TB, n, offset int) int {
 		}
 		first := portSource.next
 		portSource.next += span
-		if free(first, n) && (offset == 0 || free(first+offset, n)) {
+		if portSource.reserve(first, n) && (offset == 0 || portSource.reserve(first+offset, n)) {
 			return first
 		}
 	}

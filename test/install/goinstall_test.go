@@ -32,7 +32,7 @@ func TestGoInstall(t *testing.T) {
 	sh.with(
 		"GOPROXY=file://"+sh.dir+"/proxy,file://"+cache+"/cache/download", "GOSUMDB=off", "GOPRIVATE=", "GONOPROXY=",
 		"GOMODCACHE="+sh.dir+"/modules", "GOBIN="+sh.dir+"/bin",
-		"GOFLAGS=-modcacherw -trimpath", "CGO_ENABLED=0", // as in a release, so that both share the build cache
+		"GOFLAGS="+os.Getenv("GOFLAGS")+" -modcacherw -trimpath", "CGO_ENABLED=0", // as in a release, so that both share the build cache
 	).run(t, "go", "install", module+"/cmd/quorate@"+version)
 	tryCluster(t, filepath.Join(sh.dir, "bin", "quorate"), version)
 }
