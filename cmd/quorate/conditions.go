@@ -16,7 +16,7 @@ var (
 	// boundFlags limit what a command changes or allows.
 	boundFlags = map[string][]string{
 		"quorate del":          {"start", "end"},
-		"quorate import":       {"prefix", "only"},
+		"quorate import":       {"prefix", "only", "key-template", "records"},
 		"quorate restore":      {"prefix"},
 		"quorate token create": {"prefix"},
 	}

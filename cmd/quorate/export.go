@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -20,11 +19,12 @@ import (
 // exportFlags are the flags of export.
 type exportFlags struct {
 	clientFlags
-	key     keyFlag
-	options transfer.ExportOptions
-	at      pastFlag
-	file    string
-	dryRun  bool
+	key      keyFlag
+	options  transfer.ExportOptions
+	at       pastFlag
+	file     string
+	dryRun   bool
+	misnamed string // a note if the file's name suggests another format
 }
 
 func exportCommand(env lookupEnv) *cobra.Command {
@@ -36,12 +36,16 @@ func exportCommand(env lookupEnv) *cobra.Command {
 		Long: `Write all keys, or those that begin with PREFIX, as they were at one moment. They go to standard
 output, or with --file to a file that appears when it is complete.
 
-The formats are those of 'quorate import': jsonl, csv, tsv, json, env, consul and etcd. Only
-jsonl keeps content types and expiry. In csv and tsv, a cell that a spreadsheet would evaluate
-gets an apostrophe, which an import removes.
+The formats are those of 'quorate import': jsonl, csv, tsv, json, env, properties, consul and
+etcd. Only jsonl keeps content types and expiry. A file gets the format of its name; a name
+such as keys.xlsx is refused.
+
+csv and tsv have the columns key and value. With --table, each value must be a JSON object,
+and its members are the columns: this returns a table that was imported with --key. A cell
+that a spreadsheet would evaluate gets an apostrophe, which an import removes.
 
 Old versions are read, so the export must end within the setting history.`,
-		Example: "  quorate export > keys.jsonl\n  quorate export customers/ --file customers.csv --bom\n" +
+		Example: "  quorate export > keys.jsonl\n  quorate export customers/ --file customers.csv --table --bom\n" +
 			"  quorate export config/shop/ --strip-prefix --format env",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -62,6 +66,8 @@ Old versions are read, so the export must end within the setting history.`,
 	flags.BoolVar(&o.StripPrefix, "strip-prefix", false, "write the keys without PREFIX")
 	flags.Var(&f.at, "at", "export the data as of this version or time, or of a time ago, such as 5m")
 	flags.Var((*delimiterFlag)(&o.Delimiter), "delimiter", "delimiter of a table, such as ';' for a spreadsheet that expects it")
+	flags.BoolVar(&o.Table, "table", false, "write a column for each member of the values, which are JSON objects")
+	flags.StringVar(&o.KeyColumn, "key-column", "", "with --table: add a first column of this name for the keys")
 	flags.BoolVar(&o.BOM, "bom", false, "begin a table with a byte-order mark, which Excel needs to read UTF-8")
 	flags.BoolVar(&o.Verbatim, "verbatim", false, "put no apostrophe before formulas; not for spreadsheets")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "check that the format can hold the keys and count them, but write nothing")
@@ -90,9 +96,21 @@ func (f *exportFlags) validate(args []string) error {
 	if f.file == "-" {
 		f.file = ""
 	}
-	o.Format, o.At = cmp.Or(o.Format, transfer.FormatOf(f.file), transfer.JSONLines), kv.Version(f.at.versionFlag)
-	if o.Format != transfer.CSV && o.Format != transfer.TSV && (o.Delimiter != 0 || o.BOM || o.Verbatim) {
+	if o.Table && o.Format == "" && f.file == "" {
+		o.Format = transfer.CSV
+	}
+	var err error
+	if o.Format, f.misnamed, err = transfer.ExportFormat(f.file, o.Format); err != nil {
+		return usagef("--file %s: %v", f.file, err)
+	}
+	o.At = kv.Version(f.at.versionFlag)
+	switch cells := o.Format == transfer.CSV || o.Format == transfer.TSV; {
+	case !cells && (o.Delimiter != 0 || o.BOM || o.Verbatim):
 		return usagef("--delimiter, --bom and --verbatim require --format csv or tsv")
+	case !cells && o.Table:
+		return usagef("--table requires --format csv or tsv")
+	case !o.Table && o.KeyColumn != "":
+		return usagef("--key-column requires --table")
 	}
 	return f.key.decodeAll(&o.Prefix)
 }
@@ -122,6 +140,15 @@ func (f *exportFlags) run(cmd *cobra.Command, c *client.Client) error {
 		if transfer.FormatOf(prefix) != "" {
 			fmt.Fprintln(talk, "note: the argument is a prefix of keys; --file names a file")
 		}
+	}
+	if f.misnamed != "" {
+		got.Notes = append(got.Notes, f.misnamed)
+	}
+	if got.Objects > 0 && got.Objects == got.Keys {
+		got.Notes = append(got.Notes, "each value is a JSON object in one cell; --table writes a column for each member")
+	}
+	for _, note := range got.Notes {
+		fmt.Fprintln(talk, "note:", note)
 	}
 	if got.Reduced > 0 {
 		fmt.Fprintf(talk, "note: the format %s leaves out content types and expiry (keys affected: %d); jsonl keeps them\n", f.options.Format, got.Reduced)

@@ -32,20 +32,25 @@ func importCommand(env lookupEnv) *cobra.Command {
 		SuggestFor: []string{"load"},
 		Short:      "Write the keys of a file",
 		Long: `Write the keys of a file, or of standard input. The whole file is checked first: if it has a
-mistake, nothing is written. Format, encoding and delimiter are detected.
+mistake, nothing is written. Format, encoding and delimiter are detected. Where a file can be
+read in two ways, it is refused, or a note says which way was chosen.
 
-  jsonl     {"key": …, "value": …} for each key, as 'quorate export' writes it
-  csv, tsv  a table with the columns key and value; with --key, any table, whose rows
-            become JSON objects. Cells stay text: 007 is not 7
-  json      one object whose members are the keys
-  env       lines of NAME=value
-  consul    the output of 'consul kv export'
-  etcd      the output of 'etcdctl get -w json'
+  jsonl       {"key": …, "value": …} for each key, as 'quorate export' writes it
+  csv, tsv    a table with the columns key and value. Cells stay text: 007 is not 7
+  json        one object whose members are the keys
+  env         lines of NAME=value
+  properties  Java's .properties
+  consul      the output of 'consul kv export'
+  etcd        the output of 'etcdctl get -w json'
+
+With --key or --key-template, any table or list of JSON objects is accepted, and each row or
+object becomes a JSON value. A nested member is named by its path, such as user.id.
 
 Nothing is written if the cluster has a key of the file already. --existing keep writes only
 keys that do not exist, which continues an interrupted import. --existing replace also
 overwrites the others. Keys that the file does not have always stay.`,
 		Example: "  quorate import keys.jsonl\n  quorate import customers.csv --key id --prefix customers/ --dry-run\n" +
+			"  quorate import shop.json --records data.users --key-template 'users/{address.country}/{id}'\n" +
 			"  quorate import .env --prefix config/shop/ --existing replace\n  consul kv export | quorate import -",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -61,17 +66,23 @@ overwrites the others. Keys that the file does not have always stay.`,
 	addFileFormat(cmd, &o.Format, "format of the file (default: detected)")
 	flags.StringVar(&o.Encoding, "encoding", "", "character encoding, such as windows-1251 (default: UTF-8, UTF-16 or Windows-1252, detected)")
 	flags.StringVar(&o.Key, "key", "", "column or JSON member that holds the keys; whole rows become the values")
+	flags.StringVar(&o.KeyTemplate, "key-template", "", "like --key, for keys made of several columns or members, such as '{country}/{id}'")
+	flags.StringVar(&o.Records, "records", "", "JSON member that holds the records, such as users or data.items")
 	flags.StringVar(&o.Value, "value", "", "column or JSON member that holds the values")
 	flags.StringSliceVar(&o.Columns, "columns", nil, "names for the columns of a table without a header, such as key,value")
 	flags.Var((*delimiterFlag)(&o.Delimiter), "delimiter", "delimiter of a table (default: detected)")
 	flags.BoolVar(&o.Trim, "trim", false, "remove spaces around all cells")
-	flags.BoolVar(&o.Verbatim, "verbatim", false, "keep spaces around keys, and apostrophes before formulas")
+	flags.BoolVar(&o.Verbatim, "verbatim", false, "keep spaces and apostrophes in cells, backslashes in env and properties, and # in env")
+	flags.StringVar((*string)(&o.Quoting), "quoting", "", "how a table or .env file encloses values: quotes, none, or backslash for escapes in a table (default: quotes)")
+	flags.BoolVar(&o.EmptyValues, "empty-values", false, "accept a listing of etcd or Consul without values, and store empty ones")
 	flags.StringVar(&o.Prefix, "prefix", "", "put this before every key")
 	flags.StringVar(&o.Only, "only", "", "import only the file's keys that begin with this")
 	flags.StringVar((*string)(&o.Duplicates), "duplicates", "", "which value counts if the file repeats a key: first or last (default: import nothing if they differ)")
 	flags.StringVar((*string)(&f.existing), "existing", "", "what to do with keys that exist: keep or replace (default: import nothing if there are any)")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "check the file and count, but write nothing")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "check the file, the token and the quotas, and count, but write nothing")
 	cmd.MarkFlagsMutuallyExclusive("trim", "verbatim")
+	cmd.MarkFlagsMutuallyExclusive("key", "key-template")
+	_ = cmd.RegisterFlagCompletionFunc("quoting", cobra.FixedCompletions([]string{"quotes", "none", "backslash"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("existing", cobra.FixedCompletions([]string{"keep", "replace"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("duplicates", cobra.FixedCompletions([]string{"first", "last"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
@@ -83,6 +94,9 @@ func (f *importFlags) validate() error {
 	}
 	if d := f.options.Duplicates; d != "" && d != transfer.First && d != transfer.Last {
 		return usagef("--duplicates %q: want first or last", d)
+	}
+	if q := f.options.Quoting; q != "" && q != transfer.Quotes && q != transfer.NoQuoting && q != transfer.Backslashes {
+		return usagef("--quoting %q: want quotes, none or backslash", q)
 	}
 	return f.key.decodeAll(&f.options.Prefix, &f.options.Only)
 }
@@ -117,6 +131,9 @@ func (f *importFlags) run(cmd *cobra.Command, c *client.Client, args []string) e
 	stop()
 	if err != nil {
 		return f.explain(cmd, err, got)
+	}
+	if got.QuotaUnknown {
+		fmt.Fprintln(talk, "note: if the keys are in a keyspace that the token may not read as a whole, its quota was not checked")
 	}
 	t := table{heading: []string{heading, "KEPT", "EXPIRED", "DUPLICATES"}}
 	t.add(number(got.Written), number(got.Kept), number(got.Expired), number(got.Duplicates))

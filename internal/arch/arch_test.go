@@ -57,7 +57,7 @@ var arrows = map[string][]string{
 	"internal/bulk":            {"kv", "client"},
 	"internal/etcdimport":      {"kv", "client", "internal/bulk"},
 	"internal/textfile":        {},
-	"internal/transfer":        {"kv", "client", "internal/bulk"},
+	"internal/transfer":        {"kv", "client", "internal/access", "internal/bulk"},
 	"internal/bench":           {"kv", "client", "internal/bench"},
 	"internal/distant":         {},
 	"internal/job":             {},

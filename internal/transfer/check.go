@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,10 +18,20 @@ import (
 type Duplicates string
 
 // The choices. By default, a file is refused if such records differ, except that the last line of
-// a .env file counts, as in a shell.
+// a .env or .properties file counts, as in the programs that read them.
 const (
 	First Duplicates = "first"
 	Last  Duplicates = "last"
+)
+
+// Quoting says how a file marks delimiters and line breaks inside a value.
+type Quoting string
+
+// The choices. By default there are quotes, and a table with tabs is refused if its rows depend on that.
+const (
+	Quotes      Quoting = "quotes"
+	NoQuoting   Quoting = "none"
+	Backslashes Quoting = "backslash" // \t, \n and \\, as databases write tables
 )
 
 // Options describes how to read a file. The zero value detects all that it can.
@@ -30,35 +41,58 @@ type Options struct {
 
 	// Key and Value name the columns of a table, or the members of JSON objects. With only Key,
 	// whole rows or objects are the values.
-	Key, Value string
+	Key, Value  string
+	KeyTemplate string // instead of Key: text with such names in braces
+	Records     string // the path of the member that holds the records of a JSON document
+	EmptyValues bool   // a listing of another store may lack values
 
 	Columns   []string // of a table without a header
 	Delimiter byte     // of a table
 	Trim      bool     // remove spaces around cells
-	Verbatim  bool     // keep all spaces and apostrophes in cells
+	Verbatim  bool     // keep all spaces and apostrophes in cells, and backslashes and # in other values
+	Quoting   Quoting
 
 	Only       string // the prefix of the file's keys that are imported
 	Prefix     string // is put before each key
 	Duplicates Duplicates
+
+	key     template // of Key or KeyTemplate
+	guessed bool     // only the content suggests the format Env
 }
 
-// columns returns the names of the columns for keys and values. That for values is "" if whole rows
-// are stored.
-func (o *Options) columns() (key, value string) {
-	if o.Key == "" {
-		return "key", cmp.Or(o.Value, "value")
+// picksKey reports whether the user has said where the keys are.
+func (o *Options) picksKey() bool { return o.Key != "" || o.KeyTemplate != "" }
+
+// valueName returns the name of the column or member for values, "" if whole rows are stored.
+func (o *Options) valueName() string {
+	if o.picksKey() {
+		return o.Value
 	}
-	return o.Key, o.Value
+	return cmp.Or(o.Value, "value")
+}
+
+// columns returns the names of the columns that a table must have.
+func (o *Options) columns() []string {
+	if value := o.valueName(); value != "" {
+		return append(slices.Clone(o.key.names), value)
+	}
+	return o.key.names
 }
 
 // fit returns an error for an option that the format would ignore.
 func (o *Options) fit() error {
-	switch {
-	case o.Format == CSV || o.Format == TSV:
+	switch table := o.Format.isTable(); {
+	case o.Records != "" && !o.Format.isJSON():
+		return fmt.Errorf("--records is for JSON, but the format is %s", o.Format)
+	case o.EmptyValues && o.Format != Consul && o.Format != Etcd:
+		return fmt.Errorf("--empty-values is for listings of Consul and etcd, but the format is %s", o.Format)
+	case table:
+	case o.Quoting != "" && (o.Format != Env || o.Quoting == Backslashes):
+		return fmt.Errorf("--quoting %s does not apply to the format %s", o.Quoting, o.Format)
 	case len(o.Columns) > 0 || o.Delimiter != 0 || o.Trim:
 		return fmt.Errorf("--columns, --delimiter and --trim are for tables, but the format is %s", o.Format)
-	case o.Format != JSONLines && (o.Key != "" || o.Value != ""):
-		return fmt.Errorf("--key and --value are for tables and lists of JSON objects, but the format is %s", o.Format)
+	case o.Format != JSONLines && (o.picksKey() || o.Value != ""):
+		return fmt.Errorf("--key, --key-template and --value are for tables and lists of JSON objects, but the format is %s", o.Format)
 	}
 	return nil
 }
@@ -88,47 +122,71 @@ func Check(ctx context.Context, s *Source, o Options, p *bulk.Progress) (*File, 
 	return f, nil
 }
 
-func (f *File) check(ctx context.Context, n *notes, p *bulk.Progress) (err error) {
+// settle finds the encoding and the format, and completes the options.
+func (f *File) settle(ctx context.Context, n *notes) (err error) {
 	o := &f.options
+	if o.key = nameTemplate(cmp.Or(o.Key, "key")); o.KeyTemplate != "" {
+		if o.key, err = parseTemplate(o.KeyTemplate); err != nil {
+			return err
+		}
+	}
 	if f.charset, err = charsetOf(ctx, f.source, o.Encoding, n); err != nil {
 		return err
 	}
 	if in := newInput(f.text(ctx), 1); (jsonReader{in}).ahead() == end {
 		// An export of no keys is empty in these formats. In the others, something has failed.
-		if format := cmp.Or(o.Format, FormatOf(f.source.name)); format != JSONLines && format != Env {
+		if format := cmp.Or(o.Format, FormatOf(f.source.name)); format != JSONLines && format != Env && format != Properties {
 			return cmp.Or(in.err, errors.New("the file is empty; if it is an export of no keys, use --format jsonl"))
 		}
 		n.add(0, "the file is empty")
 	}
 	if o.Format == "" {
-		if o.Format, err = detect(func() io.Reader { return f.text(ctx) }, f.source.name, o); err != nil {
+		if o.Format, err = detect(func() io.Reader { return f.text(ctx) }, f.source.name, o, n); err != nil {
 			return err
 		}
 	}
-	if f.Format = o.Format; o.Format == Env {
+	if o.Format == JSON && o.Records != "" { // the member's own shape decides
+		o.Format = JSONLines
+	}
+	if f.Format = o.Format; o.Format == Env || o.Format == Properties {
 		o.Duplicates = cmp.Or(o.Duplicates, Last)
 	}
-	if err := o.fit(); err != nil {
+	return o.fit()
+}
+
+func (f *File) check(ctx context.Context, n *notes, p *bulk.Progress) error {
+	if err := f.settle(ctx, n); err != nil {
 		return err
 	}
+	o := &f.options
+	encoded := encodedValues{plain: o.Format == Consul || o.Format == Etcd}
 	sorter := newKeySorter(runDigests)
 	defer sorter.close()
-	err = f.read(ctx, n, func(index int64, r *record) error {
+	err := f.read(ctx, n, func(index int64, r *record) error {
 		if f.Keys++; index == 0 || r.key < f.low {
 			f.low = r.key
 		}
 		f.high = max(f.high, r.key)
 		p.Done.Add(1)
+		encoded.add(r.value)
+		if strings.ContainsAny(r.key, invisible) {
+			n.add(r.line, "the key has an invisible character, such as a byte-order mark, which is kept")
+		}
 		return sorter.add(index, r)
 	})
 	if err != nil {
 		return err
 	}
+	encoded.note(n)
 	if f.Keys == 0 && o.Only != "" {
 		n.add(0, "no key of the file begins with "+quoted(o.Only))
 	}
 	return f.findDuplicates(ctx, sorter, n)
 }
+
+// invisible are the characters that get into keys when files are joined, or text is copied from a page
+// or a terminal.
+const invisible = byteOrderMark + "\u200b\u200e\u200f\u2060\u00ad\x1b"
 
 func (f *File) text(ctx context.Context) io.Reader { return f.charset.text(f.source.bytes(ctx)) }
 
@@ -141,6 +199,9 @@ func (f *File) read(ctx context.Context, n *notes, visit func(index int64, r *re
 		}
 		if n != nil && o.Prefix != "" && strings.HasPrefix(r.key, o.Prefix) {
 			n.add(r.line, "the key begins with "+quoted(o.Prefix)+" already, and --prefix adds that again; --only selects keys")
+		}
+		if r.key == "" {
+			n.add(r.line, "the key is empty, so the prefix alone is the key")
 		}
 		r.key = o.Prefix + r.key
 		if err := r.check(); err != nil {
@@ -155,7 +216,9 @@ func (f *File) read(ctx context.Context, n *notes, visit func(index int64, r *re
 	case CSV, TSV:
 		return readTable(func() io.Reader { return f.text(ctx) }, o, n, yield)
 	case Env:
-		return readEnv(newInput(f.text(ctx), 1), n, yield)
+		return envReader{newInput(f.text(ctx), 1), o, n}.read(yield)
+	case Properties:
+		return readProperties(newInput(f.text(ctx), 1), o, n, yield)
 	}
 	return readJSON(newInput(f.text(ctx), 1), o, n, yield)
 }

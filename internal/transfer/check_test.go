@@ -108,7 +108,7 @@ func TestReadings(t *testing.T) {
 		{"t.csv", "a;1,5\nb;2\n", Options{Columns: []string{"key", "value"}, Delimiter: ';'}, pairs{"a": "1,5", "b": "2"}, ""},
 		{"t.csv", "key,value\n a , 1 \n\" b\",\" 2\"\n", Options{}, pairs{"a": " 1 ", " b": " 2"}, "line 2: spaces around a value are kept"},
 		{"t.csv", "key,value\n a , 1 \n", Options{Trim: true}, pairs{"a": "1"}, ""},
-		{"t.csv", "key,value\na,'=1\nb,'tis\nc,=2\nd,'-5\n", Options{}, pairs{"a": "=1", "b": "'tis", "c": "=2", "d": "'-5"}, ""},
+		{"t.csv", "key,value\na,'=1\nb,'tis\nc,=2\nd,'-5\n", Options{}, pairs{"a": "=1", "b": "'tis", "c": "=2", "d": "'-5"}, "line 2: an apostrophe"},
 		{"t.csv", "key,value\n a,'=1\n", Options{Verbatim: true}, pairs{" a": "'=1"}, ""},
 		{"t.csv", "key,value\na,5\" nails\nb,\"x\r\ny\"\r\n", Options{}, pairs{"a": `5" nails`, "b": "x\r\ny"}, ""},
 		{"t.tsv", "key\tvalue\na\t\"so\" he said\n", Options{}, pairs{"a": `"so" he said`}, ""},
@@ -123,7 +123,7 @@ func TestReadings(t *testing.T) {
 		{"scan.json", `{"key":"a","value":"1","version":"7"}`, Options{}, pairs{"a": "1"}, ""},
 		{"-", `{"key_b64":"/w==","value":{"n": 1.50},"tll":"1h"}` + "\n" + `{"key":7,"value":"\ufffd"}`, Options{}, pairs{"\xff": `{"n":1.50}`, "7": "\ufffd"}, `"tll" is left out`},
 		{"-", `[{"id": 12345678901234567890, "n": [1]}]`, Options{Key: "id"}, pairs{"12345678901234567890": `{"id":12345678901234567890,"n":[1]}`}, ""},
-		{"-", `{"a":1.0,"b":{"c":null},"key":"k","value":true}`, Options{}, pairs{"a": "1.0", "b": `{"c":null}`, "key": "k", "value": "true"}, ""},
+		{"-", `{"a":1.0,"b":{"c":null},"key":"k","value":true}`, Options{}, pairs{"a": "1.0", "b": `{"c":null}`, "key": "k", "value": "true"}, "each member becomes a key"},
 		{"-", `{"header":"h","kvs":"k"}`, Options{}, pairs{"header": "h", "kvs": "k"}, ""},
 		{"-", "[\n\t{\n\t\t\"key\": \"a/\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"\"\n\t},\n" + `{"key":"a/b","flags":42,"value":"/wA="}]`, Options{},
 			pairs{"a/": "", "a/b": "\xff\x00"}, "flags are left out"},
@@ -224,9 +224,13 @@ func TestKeySorter(t *testing.T) {
 
 // Any file is refused or can be read again with the same result.
 func FuzzCheck(f *testing.F) {
-	for _, seed := range []string{"key,value\na,\"b\"\n", `{"key":"a","value":"b"}`, `[{"key":"a","flags":0,"value":""}]`, "A=\"b\"\n", "\xff\xfe{\x00}\x00"} {
+	for _, seed := range []string{"key,value\na,\"b\"\n", `{"kvs":[{"key":"YQ==","mod_revision":1}]}`, "key\tvalue\na\t\"b\nc\td\"\n", `{"key":"a","value":"b"}`, `[{"key":"a","flags":0,"value":""}]`, "A=\"b\"\n", "\xff\xfe{\x00}\x00"} {
 		f.Add(seed, "")
 		f.Add(seed, "key")
 	}
-	f.Fuzz(func(_ *testing.T, text, key string) { _, _, _ = parse("-", text, Options{Key: key}) })
+	f.Fuzz(func(_ *testing.T, text, key string) {
+		for _, o := range []Options{{Key: key}, {KeyTemplate: key}, {Records: key}, {Format: Properties}, {Quoting: Backslashes}} {
+			_, _, _ = parse("-", text, o)
+		}
+	})
 }

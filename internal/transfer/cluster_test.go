@@ -32,6 +32,13 @@ type cluster struct {
 	answered atomic.Value // func(*http.Request)
 	// loseBatch replaces the response to the next batch with an unknown outcome.
 	loseBatch atomic.Bool
+	// canned has the status and the body of the responses for some paths.
+	canned map[string]response
+}
+
+type response struct {
+	status int
+	body   string
 }
 
 func newCluster(t *testing.T) *cluster {
@@ -40,6 +47,12 @@ func newCluster(t *testing.T) *cluster {
 	c.answered.Store(func(*http.Request) {})
 	edge := httpd.New(httpd.Options{Data: memdata.New(1, 7), Cluster: state, Admin: memdata.NewAdmin(state), Health: state, Self: 1}).Handler()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if canned, ok := c.canned[r.URL.Path]; ok {
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(canned.status)
+			_, _ = io.WriteString(w, canned.body)
+			return
+		}
 		if r.URL.Path == "/v1/batch" && c.loseBatch.Swap(false) {
 			edge.ServeHTTP(httptest.NewRecorder(), r)
 			w.WriteHeader(http.StatusGatewayTimeout)
@@ -88,12 +101,17 @@ func (c *cluster) export(t *testing.T, o ExportOptions) string {
 
 func checked(t *testing.T, text string) *File {
 	t.Helper()
+	return checkedWith(t, text, Options{})
+}
+
+func checkedWith(t *testing.T, text string, o Options) *File {
+	t.Helper()
 	s, err := Spool("-", strings.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
-	f, err := Check(t.Context(), s, Options{}, &bulk.Progress{})
+	f, err := Check(t.Context(), s, o, &bulk.Progress{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,12 +188,12 @@ func TestEveryFormatReturnsTheSameKeys(t *testing.T) {
 		return s
 	}
 	for _, o := range []ExportOptions{{Format: JSONLines}, {Format: CSV}, {Format: TSV}, {Format: CSV, Delimiter: ';'}, {Format: CSV, Verbatim: true},
-		{Format: JSON}, {Format: Env}, {Format: Consul}, {Format: Etcd}} {
+		{Format: JSON}, {Format: Env}, {Format: Properties}, {Format: Consul}, {Format: Etcd}} {
 		ofKeys := pieces
 		if o.Format == Env {
 			ofKeys = []string{"a", "ü", "_", ".", "/", "export"}
 		}
-		holdsBytes := !o.Verbatim && o.Format != JSON && o.Format != Env && o.Format != Consul
+		holdsBytes := !o.Verbatim && o.Format != JSON && o.Format != Env && o.Format != Properties && o.Format != Consul
 		for range 300 {
 			want := pairs{}
 			for range 1 + random.IntN(4) {
@@ -185,7 +203,7 @@ func TestEveryFormatReturnsTheSameKeys(t *testing.T) {
 			if err != nil && !holdsBytes && strings.Contains(err.Error(), "is not text") {
 				continue
 			}
-			got, _, readErr := parse("-", file, Options{Verbatim: o.Verbatim})
+			got, _, readErr := parse(map[Format]string{Properties: "a.properties"}[o.Format], file, Options{Verbatim: o.Verbatim})
 			if err != nil || readErr != nil || !maps.Equal(got, want) {
 				t.Fatalf("%+v: %q is read as %q; errors %v, %v", o, file, got, err, readErr)
 			}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
-	"os"
 	"slices"
 )
 
@@ -39,7 +38,7 @@ type keySorter struct {
 	seeds   [2]maphash.Seed
 	runSize int
 	run     []digest
-	file    *os.File // full runs; nil until there is one
+	file    scratch // full runs; nil until there is one
 	runs    int
 }
 
@@ -70,7 +69,7 @@ func (s *keySorter) add(index int64, r *record) error {
 
 func (s *keySorter) spill() (err error) {
 	if s.file == nil {
-		if s.file, err = scratchFile(); err != nil {
+		if s.file, err = newScratch(); err != nil {
 			return err
 		}
 	}

@@ -80,6 +80,9 @@ func charsetOf(ctx context.Context, s *Source, name string, n *notes) (charset, 
 	if err != nil {
 		return c, err
 	}
+	if given, _ := declared(nil, name); name != "" && given.name != c.name && !strings.HasPrefix(c.name, strings.ToLower(name)) {
+		n.add(0, "the file has the byte-order mark of "+c.name+", which counts instead of --encoding")
+	}
 	if c.name == "" {
 		if c, err = guess(s.bytes(ctx)); err != nil || c.name == inUTF8.name {
 			return c, err

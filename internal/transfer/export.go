@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -19,9 +20,11 @@ type ExportOptions struct {
 	StripPrefix bool
 	At          kv.Version // 0 = now
 
-	Delimiter byte // of a table; 0 = that of the format
-	Verbatim  bool // do not protect cells from being read as formulas
-	BOM       bool // begin with a byte-order mark
+	Delimiter byte   // of a table; 0 = that of the format
+	Verbatim  bool   // do not protect cells from being read as formulas
+	BOM       bool   // begin with a byte-order mark
+	Table     bool   // each value is a JSON object, and becomes a row
+	KeyColumn string // with Table: the name of a column for the keys; "" = only if no member is in them
 }
 
 // Exported describes an export.
@@ -31,6 +34,8 @@ type Exported struct {
 	Version kv.Version // of the snapshot
 	// Reduced counts the keys with a content type or an expiry that the format cannot hold.
 	Reduced int64
+	Objects int64 // values that are in one cell of a table, although they are JSON objects
+	Notes   []string
 }
 
 // Export writes keys as they were at one moment. After an error, w holds only a part.
@@ -44,30 +49,50 @@ func Export(ctx context.Context, c *client.Client, w io.Writer, o ExportOptions,
 		p.Total.Store(estimate(ctx, c, o.Prefix))
 	}
 	out := Exported{Version: max(page.At, o.At)}
+	// each visits the keys of the snapshot. Its first page is the same for every pass.
+	each := func(visit func(*client.Item) error) error { return eachItem(ctx, c, r, page, p, visit) }
 	l := layoutOf(&o, out.Version)
+	if o.Table {
+		var table columns
+		if err := each(table.add); err != nil {
+			return out, err
+		}
+		if out.Notes, err = table.finish(o.KeyColumn); err != nil {
+			return out, err
+		}
+		if l, err = table.layout(tableWriterOf(&o)); err != nil {
+			return out, err
+		}
+	}
 	buffered := bufio.NewWriterSize(w, 64<<10)
 	if o.BOM {
 		l.first = byteOrderMark + l.first
 	}
 	_, _ = buffered.WriteString(l.first) // later writes report the error
-	for {
-		for i := range page.Items {
-			if err := out.add(buffered, &l, &o, &page.Items[i]); err != nil {
-				return out, err
-			}
-		}
-		p.Done.Store(out.Keys)
-		if page.Next == "" {
-			break
-		}
-		if page, err = bulk.Page(ctx, c, r, page.Next); client.CodeOf(err) == kv.CodeVersionTooOld {
-			return out, fmt.Errorf("the export took longer than the cluster keeps old versions: raise that time, as in 'quorate config set history=1h', and start again: %w", err)
-		} else if err != nil {
-			return out, err
-		}
+	if err := each(func(item *client.Item) error { return out.add(buffered, &l, &o, item) }); err != nil {
+		return out, err
 	}
 	_, _ = buffered.WriteString(l.last(out.Keys))
 	return out, buffered.Flush()
+}
+
+// eachItem visits the items of a page and of the pages after it.
+func eachItem(ctx context.Context, c *client.Client, r client.Range, page client.Page, p *bulk.Progress, visit func(*client.Item) error) (err error) {
+	for p.Done.Store(0); ; {
+		for i := range page.Items {
+			if err := visit(&page.Items[i]); err != nil {
+				return err
+			}
+		}
+		if p.Done.Add(int64(len(page.Items))); page.Next == "" {
+			return nil
+		}
+		if page, err = bulk.Page(ctx, c, r, page.Next); client.CodeOf(err) == kv.CodeVersionTooOld {
+			return fmt.Errorf("the export took longer than the cluster keeps old versions: raise that time, as in 'quorate config set history=1h', and start again: %w", err)
+		} else if err != nil {
+			return err
+		}
+	}
 }
 
 // add writes one key.
@@ -87,8 +112,12 @@ func (e *Exported) add(w *bufio.Writer, l *layout, o *ExportOptions, item *clien
 	}
 	e.Keys++
 	e.Bytes += int64(len(item.Key) + len(item.Value))
-	if o.Format != JSONLines && (item.ContentType != "" || !item.Expires.IsZero()) {
+	restored := o.Table && item.ContentType == jsonType // an import gives it to each row
+	if o.Format != JSONLines && (item.ContentType != "" && !restored || !item.Expires.IsZero()) {
 		e.Reduced++
+	}
+	if o.Format.isTable() && !o.Table && item.ContentType == jsonType && bytes.HasPrefix(item.Value, []byte("{")) {
+		e.Objects++
 	}
 	if len(b) > w.Available() {
 		_ = w.Flush() // so that no write ends inside a character; Write reports the error

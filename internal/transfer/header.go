@@ -15,6 +15,8 @@ const (
 	// headBytes and headLines bound the part of a file that is searched for the header.
 	headBytes = 1 << 20
 	headLines = 100
+	// namesShownMax bounds the columns or members that an error lists.
+	namesShownMax = 12
 )
 
 // header is the row that names a table's columns.
@@ -23,6 +25,7 @@ type header struct {
 	delimiter int
 	offset    int // of the first row below it, in bytes
 	nextLine  int // of that row
+	rival     int // another delimiter with which the row fits; 0 = none
 }
 
 // separatorLine is a first line that names the delimiter for Excel.
@@ -53,11 +56,13 @@ func findHeader(text io.Reader, o *Options, n *notes) (*header, error) {
 		case line <= skip || first == nil || first.empty():
 			continue
 		case len(o.Columns) > 0:
+			found.noteRival(n)
 			return namedHeader(cmp.Or(found, first), offset, o.Columns), nil
 		case found != nil:
 			if title != 0 {
 				n.add(0, fmt.Sprintf("the header is in line %d; the text above it is skipped", line))
 			}
+			found.noteRival(n)
 			return found, nil
 		case widest == nil || first.width() > widest.width():
 			widest = first
@@ -84,7 +89,7 @@ func nextLine(text []byte, offset int) int {
 func headerAt(head []byte, offset, line int, delimiters string, o *Options) (found, widest *header) {
 	for _, delimiter := range []byte(delimiters) {
 		rest := bytes.NewReader(head[offset:])
-		rows := rowReader{in: newInput(rest, line), delimiter: int(delimiter)}
+		rows := rowReader{in: newInput(rest, line), delimiter: int(delimiter), quoting: o.Quoting}
 		h := &header{delimiter: rows.delimiter}
 		if rows.read(&h.row) != nil {
 			continue
@@ -93,19 +98,40 @@ func headerAt(head []byte, offset, line int, delimiters string, o *Options) (fou
 		if widest == nil || len(h.cells) > len(widest.cells) {
 			widest = h
 		}
-		if h.fits(o) && (found == nil || len(h.cells) > len(found.cells)) {
-			found = h
+		if !h.fits(o) {
+			continue
+		}
+		if found == nil || len(h.cells) > len(found.cells) {
+			found, h = h, found
+		}
+		if h != nil && len(h.cells) > 1 {
+			found.rival = h.delimiter
 		}
 	}
 	return found, widest
+}
+
+func (h *header) noteRival(n *notes) {
+	if h != nil && h.rival != 0 {
+		n.add(h.line, fmt.Sprintf("rows are split at %q, but %q fits too; --delimiter chooses", rune(h.delimiter), rune(h.rival)))
+	}
 }
 
 func (h *header) fits(o *Options) bool {
 	if len(o.Columns) > 0 {
 		return len(h.cells) == len(o.Columns)
 	}
-	key, value := o.columns()
-	return h.column(key) >= 0 && (value == "" || h.column(value) >= 0)
+	return h.missing(o) == ""
+}
+
+// missing returns a column that the options need and the row lacks, "" if there is none.
+func (h *header) missing(o *Options) string {
+	for _, name := range o.columns() {
+		if h.column(name) < 0 {
+			return name
+		}
+	}
+	return ""
 }
 
 // namedHeader returns the header of a file that has none, given its first row.
@@ -138,7 +164,7 @@ func (h *header) column(name string) int {
 	if i := slices.IndexFunc(h.cells, func(c cell) bool { return strings.TrimSpace(c.text) == name }); i >= 0 {
 		return i
 	}
-	return slices.IndexFunc(h.cells, func(c cell) bool { return sameName(c.text, name) })
+	return slices.IndexFunc(h.cells, func(c cell) bool { return sameName(unprotect(c.text), name) })
 }
 
 var wordSeparators = strings.NewReplacer("-", " ", "_", " ")
@@ -153,14 +179,12 @@ func missingColumns(h *header, o *Options) error {
 	if h == nil {
 		return errors.New("the file has no row that could be a header")
 	}
-	key, value := o.columns()
-	missing := key
-	if h.column(key) >= 0 {
-		missing = value
+	missing, names := h.missing(o), h.names()
+	if len(names) > namesShownMax {
+		names = append(names[:namesShownMax], "…")
 	}
-	names := h.names()
-	if len(names) > 12 {
-		names = append(names[:12], "…")
+	if strings.Contains(o.Key, "{") {
+		return errorAt(h.line, "no column %q: for a key of several columns, use --key-template", o.Key)
 	}
 	return errorAt(h.line, "no column %q among %s: name the column of keys with --key, and that of values with --value unless rows "+
 		"are to become JSON objects; if the file has no header, use --columns key,value", missing, strings.Join(names, ", "))

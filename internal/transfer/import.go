@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/quorate-db/quorate/client"
@@ -33,6 +34,9 @@ type Imported struct {
 	Kept       int64 `json:"kept"` // existed already
 	Expired    int64 `json:"expired"`
 	Duplicates int64 `json:"duplicates"`
+
+	// QuotaUnknown is set by DryRun if the token may not see a keyspace that the keys may be in.
+	QuotaUnknown bool `json:"-"`
 }
 
 // Import writes the keys of the file. The counts are valid after an error too, but leave out
@@ -40,13 +44,12 @@ type Imported struct {
 func (f *File) Import(ctx context.Context, c *client.Client, e Existing, p *bulk.Progress) (Imported, error) {
 	out := Imported{Duplicates: f.Duplicates}
 	p.Total.Store(f.Keys)
-	if e == Refuse {
-		if _, err := f.existing(ctx, c, e, p); err != nil {
-			return out, err
-		}
-		p.Done.Store(0)
-	} else if _, err := f.rangeIsEmpty(ctx, c); client.IsUnavailable(err) {
-		return out, err // writes are patient, and would take minutes to report a wrong address
+	if err := f.prepare(ctx, c, e, p); err != nil {
+		return out, err
+	}
+	checks, _ := newPreflight(ctx, c, f, e) // the writes do not need the meta shard, so go on without it
+	if err := checks.check(ctx); err != nil {
+		return out, err
 	}
 	if err := f.source.unchanged(); err != nil {
 		return out, err
@@ -70,21 +73,49 @@ func (f *File) Import(ctx context.Context, c *client.Client, e Existing, p *bulk
 	return out, cmp.Or(f.source.unchanged(), err)
 }
 
-// DryRun returns what Import would, and writes nothing.
+// prepare returns an error if the cluster does not answer or, with Refuse, has a key of the file.
+func (f *File) prepare(ctx context.Context, c *client.Client, e Existing, p *bulk.Progress) error {
+	if e == Refuse {
+		defer p.Done.Store(0)
+		_, err := f.existing(ctx, c, e, p)
+		return err
+	}
+	if _, err := f.rangeIsEmpty(ctx, c); client.IsUnavailable(err) {
+		return err // writes are patient, and would take minutes to report a wrong address
+	}
+	return nil
+}
+
+// DryRun returns what Import would, its errors too, and changes nothing.
 func (f *File) DryRun(ctx context.Context, c *client.Client, e Existing, p *bulk.Progress) (Imported, error) {
 	out := Imported{Duplicates: f.Duplicates}
 	p.Total.Store(f.Keys)
-	err := f.read(ctx, nil, func(_ int64, r *record) error {
-		if _, alive := r.lifetime(); !alive {
-			out.Expired++
-		}
-		return nil
-	})
-	if err == nil && e != Replace {
+	if err := f.prepare(ctx, c, e, p); err != nil {
+		return out, err
+	}
+	checks, err := newPreflight(ctx, c, f, e)
+	if err == nil {
+		err = checks.check(ctx)
+	}
+	var live int64
+	if err == nil {
+		live, err = checks.probe(ctx)
+	}
+	if err == nil && e == Keep {
 		out.Kept, err = f.existing(ctx, c, e, p)
 	}
-	out.Written = f.Keys - out.Expired - out.Kept
-	return out, err
+	out.Written, out.Expired, out.QuotaUnknown = live-out.Kept, f.Keys-live, checks.blind
+	return out, cmp.Or(f.source.unchanged(), err)
+}
+
+// readLive visits the records that have not expired.
+func (f *File) readLive(ctx context.Context, visit func(*record) error) error {
+	return f.read(ctx, nil, func(_ int64, r *record) error {
+		if _, alive := r.lifetime(); !alive {
+			return nil
+		}
+		return visit(r)
+	})
 }
 
 // lifetime returns the time to live from now, 0 for ever, and false if the record has expired.
@@ -104,36 +135,44 @@ func (f *File) existing(ctx context.Context, c *client.Client, e Existing, p *bu
 	if empty, err := f.rangeIsEmpty(ctx, c); empty || err != nil {
 		return 0, err
 	}
-	var keys []string
-	found := func(key string) error {
+	err = f.compare(ctx, c, "", p, func(r *record, old *client.Item) error {
+		if old == nil {
+			return nil
+		}
 		if n++; e == Refuse {
-			return fmt.Errorf("%w, such as %s", ErrKeysExist, quoted(key))
+			return fmt.Errorf("%w, such as %s", ErrKeysExist, quoted(r.key))
 		}
 		return nil
-	}
-	size := 0
+	})
+	return n, err
+}
+
+// compare visits the live records with a prefix, each with the item that the cluster has, or nil.
+func (f *File) compare(ctx context.Context, c *client.Client, prefix string, p *bulk.Progress, visit func(*record, *client.Item) error) error {
+	var batch []*record
+	var size int64
 	flush := func() error {
-		err := lookUp(ctx, c, keys, found)
-		p.Done.Add(int64(len(keys)))
-		keys, size = keys[:0], 0
+		err := lookUp(ctx, c, batch, visit)
+		p.Done.Add(int64(len(batch)))
+		batch, size = batch[:0], 0
 		return err
 	}
-	err = f.read(ctx, nil, func(_ int64, r *record) error {
-		if _, alive := r.lifetime(); alive {
-			keys, size = append(keys, r.key), size+len(r.key)
+	err := f.readLive(ctx, func(r *record) error {
+		if strings.HasPrefix(r.key, prefix) {
+			batch, size = append(batch, r), size+r.size()
 		}
-		if len(keys) < kv.OpsMax && size < lookUpBytes {
+		if len(batch) < kv.OpsMax && size < lookUpBytes {
 			return nil
 		}
 		return flush()
 	})
-	if err == nil {
-		err = flush()
+	if err != nil {
+		return err
 	}
-	return n, err
+	return flush()
 }
 
-// lookUpBytes bounds the keys of one query. JSON may need six times as much.
+// lookUpBytes bounds the records of one query. JSON may need six times as much for their keys.
 const lookUpBytes = 1 << 20
 
 // rangeIsEmpty reports whether the cluster is known to have nothing from the file's smallest key to
@@ -150,10 +189,14 @@ func (f *File) rangeIsEmpty(ctx context.Context, c *client.Client) (bool, error)
 	return err == nil && len(page.Items) == 0 && page.Next == "", err
 }
 
-// lookUp calls found for the keys that exist.
-func lookUp(ctx context.Context, c *client.Client, keys []string, found func(key string) error) error {
-	if len(keys) == 0 {
+// lookUp visits records, each with the item that the cluster has, or nil.
+func lookUp(ctx context.Context, c *client.Client, records []*record, visit func(*record, *client.Item) error) error {
+	if len(records) == 0 {
 		return nil
+	}
+	keys := make([]string, len(records))
+	for i, r := range records {
+		keys[i] = r.key
 	}
 	var res client.QueryResult
 	err := bulk.Patiently(ctx, func() (err error) {
@@ -161,14 +204,14 @@ func lookUp(ctx context.Context, c *client.Client, keys []string, found func(key
 		return err
 	})
 	if half := len(keys) / 2; half > 0 && client.CodeOf(err) == kv.CodeTooLarge { // their values are
-		if err := lookUp(ctx, c, keys[:half], found); err != nil {
+		if err := lookUp(ctx, c, records[:half], visit); err != nil {
 			return err
 		}
-		return lookUp(ctx, c, keys[half:], found)
+		return lookUp(ctx, c, records[half:], visit)
 	}
 	for i, item := range res.Gets {
-		if item != nil && err == nil {
-			err = found(keys[i])
+		if err == nil {
+			err = visit(records[i], item)
 		}
 	}
 	return err

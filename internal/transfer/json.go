@@ -1,9 +1,7 @@
 package transfer
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/base64"
 	"slices"
 	"strings"
 )
@@ -14,35 +12,83 @@ type jsonFile struct {
 	options *Options
 	notes   *notes
 	yield   func(*record) error
+	loose   listing // the entries of etcd that are in no response
 }
 
-// readJSON reads JSON Lines, a JSON object, or the export of Consul or etcd. Several documents may
+// readJSON reads JSON Lines, a JSON object, or a listing of Consul or etcd. Several documents may
 // follow one another.
 func readJSON(in *input, o *Options, n *notes, yield func(*record) error) error {
-	f := &jsonFile{jsonReader{in}, o, n, yield}
+	f := &jsonFile{jsonReader: jsonReader{in}, options: o, notes: n, yield: yield}
+	read := f.document
+	if o.Records != "" {
+		read = func() error { return f.descend(o.Records, 0) }
+	}
 	for f.ahead() != end {
-		var err error
-		switch {
-		case o.Format == JSON:
-			err = f.object(f.member)
-		case o.Format == Consul:
-			err = f.array(f.consulEntry)
-		case o.Format == Etcd:
-			err = f.object(f.etcdMember)
-		case f.ahead() == '[':
-			err = f.array(f.item)
-		default:
-			err = f.item()
-		}
-		if err != nil {
+		if err := read(); err != nil {
 			return cmp.Or(in.err, err)
 		}
 	}
-	return in.err
+	return cmp.Or(in.err, f.checkValues(&f.loose))
+}
+
+// document reads one record, or a collection of them.
+func (f *jsonFile) document() error {
+	o, one := f.options, f.item
+	switch o.Format {
+	case JSON:
+		return f.object(f.member)
+	case Consul:
+		one = f.consulEntry
+	case Etcd:
+		one = f.etcdObject
+	}
+	switch {
+	case f.ahead() == '[':
+		return f.array(one)
+	case o.Records == "" || o.Format != JSONLines:
+		return one()
+	case o.picksKey() || o.Value != "":
+		return f.object(func(string) error { return one() })
+	}
+	return f.object(f.member)
+}
+
+// descend reads the records to which a path leads. It passes through each element of an array.
+func (f *jsonFile) descend(path string, depth int) error {
+	if f.ahead() == '[' && depth < depthMax {
+		return f.array(func() error { return f.descend(path, depth+1) })
+	}
+	line, found := f.line, false
+	var others []string
+	err := f.object(func(name string) error {
+		rest, inside := strings.CutPrefix(path, name+".")
+		switch {
+		case name != path && !inside:
+			if len(others) < namesShownMax {
+				others = append(others, quoted(name))
+			}
+			return f.skipValue(depth)
+		case f.ahead() == 'n': // null, as some programs write an empty list
+			found = true
+			return f.skipValue(depth)
+		case inside:
+			found = true
+			return f.descend(rest, depth+1)
+		}
+		found = true
+		return f.document()
+	})
+	if err == nil && !found {
+		return errorAt(line, "--records: the object has no member %q among %s", path, strings.Join(others, ", "))
+	}
+	return err
 }
 
 // setValue stores a string as its text, and any other value as JSON.
-func (r *record) setValue(v jsonValue) error {
+func (f *jsonFile) setValue(r *record, v jsonValue) error {
+	if v.null() {
+		f.notes.add(r.line, "null is stored as the JSON text null; it neither deletes a key nor leaves it out")
+	}
 	text, err := v.text()
 	if r.value = []byte(text); !v.isString() {
 		r.contentType = jsonType
@@ -55,90 +101,27 @@ func (f *jsonFile) member(name string) error {
 	r := record{line: f.line, key: name}
 	v, err := f.value()
 	if err == nil {
-		err = r.setValue(v)
+		err = f.setValue(&r, v)
 	}
 	if err != nil {
 		return err
+	}
+	if v.holdsObjects() {
+		f.notes.add(r.line, "an object or a list of objects is stored as one value; --records names a member whose content is to become the keys")
 	}
 	return f.yield(&r)
-}
-
-// fields are the members of a small object.
-type fields struct {
-	line   int
-	names  []string
-	values []jsonValue
-}
-
-// fieldsMax bounds the members of an object that stands for one key.
-const fieldsMax = 10000
-
-func (j jsonReader) fields() (*fields, error) {
-	j.ahead()
-	f, size := &fields{line: j.line}, 0
-	err := j.object(func(name string) error {
-		v, err := j.value()
-		f.names, f.values = append(f.names, name), append(f.values, v)
-		if size += len(name) + len(v.raw); err == nil && (size > recordBytesMax || len(f.names) > fieldsMax) {
-			return errorAt(f.line, "the object is too large for one key: if its members are the keys, use --format json")
-		}
-		return err
-	})
-	return f, err
-}
-
-// get returns a member. An exact match beats one in another case.
-func (f *fields) get(name string) jsonValue {
-	i := slices.Index(f.names, name)
-	if i < 0 {
-		i = slices.IndexFunc(f.names, func(n string) bool { return strings.EqualFold(n, name) })
-	}
-	if i < 0 {
-		return jsonValue{}
-	}
-	return f.values[i]
-}
-
-// setting returns the text of a member, "" if it is absent or null.
-func (f *fields) setting(name string) (string, error) {
-	if v := f.get(name); !v.null() {
-		return v.text()
-	}
-	return "", nil
-}
-
-// key returns a member that is a string or a number.
-func (f *fields) key(name string) (string, error) {
-	v := f.get(name)
-	switch {
-	case v.absent():
-		return "", errorAt(f.line, "the object has no member %q: name the member that holds the key with --key, or use --format json if all members are keys", name)
-	case !strings.ContainsRune(`"-0123456789`, rune(v.raw[0])):
-		return "", errorAt(v.line, "%s is %s: a key is a string or a number", name, quoted(v.raw))
-	}
-	return v.text()
-}
-
-// decoded returns a member in base64. One that is absent or null is empty.
-func (f *fields) decoded(name string) ([]byte, error) {
-	text, err := f.setting(name)
-	if err != nil {
-		return nil, err
-	}
-	b, err := base64.StdEncoding.DecodeString(text)
-	if err != nil {
-		return nil, errorAt(f.line, "%s is %s, which is not base64", name, quoted(text))
-	}
-	return b, nil
 }
 
 // itemFields are the members of an item: those that the HTTP API and 'quorate scan -o json' write,
 // and ttl.
 var itemFields = []string{"key", "key_b64", "value", "value_b64", "content_type", "expires", "ttl", "version"}
 
+// historyFields are the members that the HTTP API adds in a keyspace. An import leaves them out.
+var historyFields = []string{"revision", "create_revision", "writes", "lease", "lease_ttl"}
+
 // item reads an object of the format JSONLines.
 func (f *jsonFile) item() error {
-	if f.options.Key != "" || f.options.Value != "" {
+	if f.options.picksKey() || f.options.Value != "" {
 		return f.anyObject()
 	}
 	item, err := f.fields()
@@ -148,7 +131,7 @@ func (f *jsonFile) item() error {
 	var seen []string
 	for _, name := range item.names {
 		if !slices.Contains(itemFields, strings.ToLower(name)) {
-			f.notes.add(item.line, "the member "+quoted(name)+" is left out; with --key, whole objects are stored")
+			f.notes.addNamed(item.line, "the member "+quoted(name)+" is left out; with --key, whole objects are stored")
 			continue
 		}
 		name = strings.TrimSuffix(strings.ToLower(name), "_b64")
@@ -157,8 +140,9 @@ func (f *jsonFile) item() error {
 		}
 		seen = append(seen, name)
 	}
+	f.noteStore(item)
 	r := record{line: item.line}
-	if err := cmp.Or(r.setItemKey(item), r.setItemValue(item), r.setItemSettings(item)); err != nil {
+	if err := cmp.Or(r.setItemKey(item), f.setItemValue(&r, item), r.setItemSettings(item)); err != nil {
 		return err
 	}
 	return f.yield(&r)
@@ -174,9 +158,9 @@ func (r *record) setItemKey(item *fields) (err error) {
 	return err
 }
 
-func (r *record) setItemValue(item *fields) (err error) {
+func (f *jsonFile) setItemValue(r *record, item *fields) (err error) {
 	if v := item.get("value"); !v.absent() {
-		return r.setValue(v)
+		return f.setValue(r, v)
 	}
 	if item.get("value_b64").absent() {
 		return errorAt(item.line, `the object has no member "value": add one, or use --key key to store whole objects`)
@@ -193,7 +177,7 @@ func (r *record) setItemSettings(item *fields) error {
 	return cmp.Or(err1, err2, err3, r.setExpiry(expires, ttl))
 }
 
-// anyObject reads an object whose key is in the member that the user has named.
+// anyObject reads an object whose key is in the members that the user has named.
 func (f *jsonFile) anyObject() error {
 	if f.ahead() != '{' {
 		return f.unexpected("an object")
@@ -202,77 +186,43 @@ func (f *jsonFile) anyObject() error {
 	if err != nil {
 		return err
 	}
-	object, err := jsonReader{newInput(bytes.NewReader(v.raw), v.line)}.fields()
+	object, err := v.fields()
 	if err != nil {
 		return err
 	}
-	r := record{line: v.line}
-	key, value := f.options.columns()
-	if r.key, err = object.key(key); err != nil {
-		return err
-	}
-	if value != "" {
-		if v = object.get(value); v.absent() {
-			return errorAt(r.line, "the object has no member %q", value)
+	r, key := record{line: v.line}, f.options.key
+	r.key, err = key.key(func(i int) (string, error) {
+		member, err := object.find(key.names[i], f.notes)
+		if err != nil {
+			return "", err
 		}
+		text, err := object.keyOf(member, key.names[i])
+		if err == nil && text == "" && f.options.KeyTemplate != "" {
+			err = errorAt(r.line, "the member %q is empty: every object needs all parts of its key", key.names[i])
+		}
+		return text, err
+	})
+	if err != nil {
+		return err
 	}
-	if err := r.setValue(v); err != nil {
+	if name := f.options.valueName(); name != "" {
+		if v, err = object.find(name, f.notes); err == nil && v.absent() {
+			err = errorAt(r.line, "the object has no member %q", name)
+		}
+		f.noteStore(object)
+	}
+	if err := cmp.Or(err, f.setValue(&r, v)); err != nil {
 		return err
 	}
 	return f.yield(&r)
 }
 
-// consulEntry reads {"key": text, "flags": number, "value": base64}.
-func (f *jsonFile) consulEntry() error {
-	entry, err := f.fields()
-	if err != nil {
-		return err
+// noteStore notes an object that is read as it is, although it looks like an entry in base64.
+func (f *jsonFile) noteStore(object *fields) {
+	if f.notes == nil || len(object.names) < 3 {
+		return
 	}
-	r := record{line: entry.line}
-	if r.key, err = entry.key("key"); err != nil {
-		return err
+	if store := string(storeOf(object.names)); store != "" {
+		f.notes.add(object.line, "the object looks like an entry of "+store+", but nothing is decoded from base64; --format "+store+" does that")
 	}
-	if r.value, err = entry.decoded("value"); err != nil {
-		return err
-	}
-	if flags := entry.get("flags"); !flags.null() && string(flags.raw) != "0" {
-		f.notes.add(r.line, "Consul's flags are left out")
-	}
-	return f.yield(&r)
-}
-
-// etcdMember reads a member of {"header": …, "kvs": […], "more": true, "count": number}.
-func (f *jsonFile) etcdMember(name string) error {
-	if name == "kvs" && f.ahead() != 'n' {
-		return f.array(f.etcdEntry)
-	}
-	v, err := f.value()
-	switch {
-	case err != nil:
-		return err
-	case name == "more" && string(v.raw) == "true":
-		f.notes.add(0, "etcd had more keys than the file: run etcdctl without --limit to get all")
-	case !slices.Contains(etcdFields, name):
-		return errorAt(v.line, "the member %s is not in the output of 'etcdctl get -w json'", quoted(name))
-	}
-	return nil
-}
-
-var etcdFields = []string{"header", "kvs", "more", "count"}
-
-// etcdEntry reads {"key": base64, "value": base64, "lease": number}. etcd omits an empty value.
-func (f *jsonFile) etcdEntry() error {
-	entry, err := f.fields()
-	if err != nil {
-		return err
-	}
-	key, err1 := entry.decoded("key")
-	value, err2 := entry.decoded("value")
-	if err := cmp.Or(err1, err2); err != nil {
-		return err
-	}
-	if lease := entry.get("lease"); !lease.null() && string(lease.raw) != "0" {
-		f.notes.add(0, "keys with an etcd lease will not expire: the file does not say when their leases end")
-	}
-	return f.yield(&record{line: entry.line, key: string(key), value: value})
 }

@@ -95,6 +95,21 @@ func (j jsonReader) object(member func(name string) error) error {
 	})
 }
 
+// depthMax is how deep a walk follows arrays and objects.
+const depthMax = 32
+
+// skipValue reads a value that may be larger than a record.
+func (j jsonReader) skipValue(depth int) error {
+	switch b := j.ahead(); {
+	case b == '[' && depth < depthMax:
+		return j.array(func() error { return j.skipValue(depth + 1) })
+	case b == '{' && depth < depthMax:
+		return j.object(func(string) error { return j.skipValue(depth + 1) })
+	}
+	_, err := j.value()
+	return err
+}
+
 // jsonValue is valid JSON. The zero value is a member that is absent.
 type jsonValue struct {
 	raw  []byte
@@ -139,7 +154,7 @@ func (v jsonValue) mistake() error {
 		return err
 	}
 	if syntax.Offset > recordBytesMax {
-		return errorAt(v.line, "the JSON value is longer than %d MiB", recordBytesMax>>20)
+		return errorAt(v.line, "the JSON value is longer than %d MiB: if it holds the records, name its member with --records", recordBytesMax>>20)
 	}
 	line := v.line + bytes.Count(v.raw[:max(syntax.Offset-1, 0)], []byte("\n"))
 	return errorAt(line, "the JSON value %s has a mistake: %v", quoted(v.raw), syntax)

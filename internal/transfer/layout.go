@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -23,12 +24,14 @@ func layoutOf(o *ExportOptions, v kv.Version) layout {
 	l := layout{last: func(int64) string { return "" }}
 	switch o.Format {
 	case CSV, TSV:
-		w := tableWriter{delimiter: cmp.Or(o.Delimiter, map[Format]byte{CSV: ',', TSV: '\t'}[o.Format]), verbatim: o.Verbatim}
+		w := tableWriterOf(o)
 		l.first, l.item = "key"+string(rune(w.delimiter))+"value\n", w.appendRow
 	case JSON:
 		l = layout{"{", ",", appendMember, func(int64) string { return "\n}\n" }}
 	case Env:
 		l.item = func(b []byte, item *client.Item) ([]byte, error) { return appendEnv(b, item.Key, string(item.Value)) }
+	case Properties:
+		l.item = appendProperty
 	case Consul:
 		l = layout{"[", ",", appendConsul, func(int64) string { return "\n]\n" }}
 	case Etcd:
@@ -95,20 +98,35 @@ type tableWriter struct {
 	verbatim  bool
 }
 
-func (w tableWriter) appendRow(b []byte, item *client.Item) ([]byte, error) {
-	key, value := item.Key, string(item.Value)
-	if !w.verbatim {
-		key, value = protect(key), protect(value)
-	} else if !isText(key) || !isText(value) {
-		return b, notTextError(key, CSV)
-	}
-	return append(w.appendCell(append(w.appendCell(b, key), w.delimiter), value), '\n'), nil
+func tableWriterOf(o *ExportOptions) tableWriter {
+	return tableWriter{delimiter: cmp.Or(o.Delimiter, map[Format]byte{CSV: ',', TSV: '\t'}[o.Format]), verbatim: o.Verbatim}
 }
 
-// appendCell also quotes the delimiters of other tables, because a spreadsheet may split at all of them.
-func (w tableWriter) appendCell(b []byte, text string) []byte {
-	if !strings.ContainsAny(text, "\"\r\n,;\t") && strings.IndexByte(text, w.delimiter) < 0 && strings.TrimSpace(text) == text {
-		return append(b, text...)
+func (w tableWriter) appendRow(b []byte, item *client.Item) ([]byte, error) {
+	return w.appendCells(b, item.Key, item.Key, string(item.Value))
+}
+
+// appendCells appends the row for a key.
+func (w tableWriter) appendCells(b []byte, key string, cells ...string) ([]byte, error) {
+	// Quotes around all cells show an import that the lines of such a row are not rows themselves.
+	has := func(chars string) bool {
+		return slices.ContainsFunc(cells, func(text string) bool { return strings.ContainsAny(text, chars) })
 	}
-	return append(b, `"`+strings.ReplaceAll(text, `"`, `""`)+`"`...)
+	all := w.delimiter == '\t' && has("\t") && has("\r\n")
+	for i, text := range cells {
+		if !w.verbatim {
+			text = protect(text)
+		} else if !isText(text) {
+			return b, notTextError(key, CSV)
+		}
+		if i > 0 {
+			b = append(b, w.delimiter)
+		}
+		// The delimiters of other tables get quotes too, because a spreadsheet may split at all of them.
+		if all || strings.ContainsAny(text, "\"\r\n,;\t") || strings.IndexByte(text, w.delimiter) >= 0 || strings.TrimSpace(text) != text {
+			text = `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
+		}
+		b = append(b, text...)
+	}
+	return append(b, '\n'), nil
 }

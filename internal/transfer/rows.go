@@ -3,6 +3,7 @@ package transfer
 import (
 	"bytes"
 	"io"
+	"slices"
 	"strings"
 )
 
@@ -11,6 +12,7 @@ import (
 type rowReader struct {
 	in        *input
 	delimiter int
+	quoting   Quoting
 	// lineEnd is that of the header. Inside quotes it is read as LF, so that a file means the same
 	// on every system. A file with LF keeps all its bytes.
 	lineEnd string
@@ -21,8 +23,10 @@ type rowReader struct {
 
 // cell is a cell of a table.
 type cell struct {
-	text   string
-	quoted bool
+	text        string
+	quoted      bool
+	padded      bool // there were spaces around its quotes
+	newLineEnds bool // its line ends have become LF
 }
 
 func (c cell) blank() bool { return strings.TrimSpace(c.text) == "" }
@@ -73,6 +77,12 @@ func (rr *rowReader) endsCell(b int) bool { return b == rr.delimiter || endsLine
 
 func (rr *rowReader) cell() (cell, error) {
 	rr.text = rr.text[:0]
+	switch rr.quoting {
+	case NoQuoting:
+		return rr.plainCell(), nil
+	case Backslashes:
+		return rr.escapedCell(), nil
+	}
 	for rr.delimiter != ' ' && rr.in.skip(' ') {
 		if rr.text = append(rr.text, ' '); len(rr.text) > recordBytesMax {
 			break
@@ -92,13 +102,33 @@ func (rr *rowReader) plainCell() cell {
 	return cell{text: string(rr.text)}
 }
 
+// cellEscapes are those of PostgreSQL's COPY, of MySQL and of jq's @tsv. After a backslash, any other
+// character stands for itself.
+var cellEscapes = map[int]string{'t': "\t", 'n': "\n", 'r': "\r", 'b': "\b", 'f': "\f", 'v': "\v", '0': "\x00", 'N': "", end: `\`}
+
+// escapedCell reads a cell with Backslashes. It counts as quoted, because all its spaces are meant.
+func (rr *rowReader) escapedCell() cell {
+	for !rr.endsCell(rr.in.peek()) && len(rr.text) <= recordBytesMax {
+		b := rr.in.next()
+		if b == '\\' {
+			b = rr.in.next()
+			if text, ok := cellEscapes[b]; ok {
+				rr.text = append(rr.text, text...)
+				continue
+			}
+		}
+		rr.text = append(rr.text, byte(b))
+	}
+	return cell{text: string(rr.text), quoted: true}
+}
+
 // quotedCell reads a cell whose opening quote follows a number of spaces.
 func (rr *rowReader) quotedCell(before int) (cell, error) {
 	line := rr.in.line
 	rr.text = rr.text[:0]
 	for b := rr.in.next(); b != '"' || rr.in.skip('"'); b = rr.in.next() {
 		if b == end || len(rr.text) > recordBytesMax {
-			return cell{}, errorAt(line, "a quote opens the cell %s and is never closed", quoted(rr.text))
+			return cell{}, errorAt(line, "a quote opens the cell %s and is never closed; %s", quoted(rr.text), keepQuotes)
 		}
 		rr.text = append(rr.text, byte(b))
 	}
@@ -112,11 +142,37 @@ func (rr *rowReader) quotedCell(before int) (cell, error) {
 		if rr.lineEnd != "" && rr.lineEnd != "\n" {
 			text = strings.ReplaceAll(text, rr.lineEnd, "\n")
 		}
-		return cell{text: text, quoted: true}, nil
+		return cell{text: text, quoted: true, padded: before+after > 0, newLineEnds: text != string(rr.text)}, nil
 	case rr.delimiter == '\t' && !bytes.ContainsAny(rr.text, "\t\r\n"):
 		// Many programs write tab-separated text without quoting: the quotes are part of the text.
 		rr.text = []byte(strings.Repeat(" ", before) + `"` + strings.ReplaceAll(string(rr.text), `"`, `""`) + `"` + strings.Repeat(" ", after))
 		return rr.plainCell(), nil
 	}
-	return cell{}, errorAt(line, `text follows the closing quote of the cell %s: close the quote, or write a quote inside a cell as ""`, quoted(rr.text))
+	return cell{}, errorAt(line, `text follows the closing quote of the cell %s: close the quote, or write a quote inside a cell as ""; %s`, quoted(rr.text), keepQuotes)
+}
+
+// hidesRows reports whether a row spans lines that would be rows of its table if quotes were text. The
+// table has a number of named columns, and more in all.
+func (r *row) hidesRows(delimiter, named, all int) bool {
+	if !slices.ContainsFunc(r.cells, func(c cell) bool { return c.quoted && strings.ContainsAny(c.text, "\r\n") }) {
+		return false
+	}
+	texts := make([]string, len(r.cells))
+	for i, c := range r.cells {
+		if texts[i] = c.text; c.quoted {
+			texts[i] = `"` + c.text + `"`
+		}
+	}
+	between := string(rune(delimiter))
+	for line := range strings.FieldsFuncSeq(strings.Join(texts, between), func(c rune) bool { return c == '\r' || c == '\n' }) {
+		if n := strings.Count(line, between) + 1; strings.TrimSpace(line) != "" && (n < named || n > all) {
+			return false
+		}
+	}
+	return true
+}
+
+// allQuoted reports whether each cell has quotes, which does not happen by chance to several.
+func (r *row) allQuoted() bool {
+	return len(r.cells) > 1 && !slices.ContainsFunc(r.cells, func(c cell) bool { return !c.quoted })
 }

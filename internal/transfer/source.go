@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 )
 
 // Source is a file that can be read several times.
 type Source struct {
-	name   string
-	file   *os.File
-	opened os.FileInfo
+	name     string
+	content  scratch
+	size     int64
+	file     *os.File // the content, unless that is a copy
+	modified time.Time
 }
 
 // Open opens a file. If it is a pipe, Open reads it to its end, like Spool.
@@ -23,7 +26,7 @@ func Open(path string) (*Source, error) {
 	}
 	info, err := file.Stat()
 	if err == nil && info.Mode().IsRegular() {
-		return &Source{name: path, file: file, opened: info}, nil
+		return &Source{name: path, content: file, size: info.Size(), file: file, modified: info.ModTime()}, nil
 	}
 	defer file.Close()
 	if err != nil {
@@ -35,46 +38,34 @@ func Open(path string) (*Source, error) {
 	return Spool(path, file)
 }
 
-// Spool copies a stream to a temporary file.
+// Spool copies a stream to temporary storage.
 func Spool(name string, r io.Reader) (*Source, error) {
-	file, err := scratchFile()
+	copied, err := newScratch()
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{name: name, file: file}
-	if _, err = io.Copy(file, r); err == nil {
-		s.opened, err = file.Stat()
-	}
+	size, err := io.Copy(copied, r)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("copy %s to a temporary file (TMPDIR names the directory): %w", name, err), file.Close())
+		return nil, errors.Join(fmt.Errorf("copy %s to a temporary file (TMPDIR names the directory): %w", name, err), copied.Close())
 	}
-	return s, nil
-}
-
-// scratchFile returns a file without a name, which disappears even if the process is killed.
-func scratchFile() (*os.File, error) {
-	file, err := os.CreateTemp("", "quorate-import-")
-	if err != nil {
-		return nil, fmt.Errorf("create a temporary file (TMPDIR names the directory): %w", err)
-	}
-	if err := os.Remove(file.Name()); err != nil {
-		return nil, errors.Join(err, file.Close())
-	}
-	return file, nil
+	return &Source{name: name, content: copied, size: size}, nil
 }
 
 // Close closes the file.
-func (s *Source) Close() error { return s.file.Close() }
+func (s *Source) Close() error { return s.content.Close() }
 
 // bytes returns a reader of the file from its beginning, which fails when ctx ends.
 func (s *Source) bytes(ctx context.Context) io.Reader {
-	return &contextReader{ctx, io.NewSectionReader(s.file, 0, s.opened.Size())}
+	return &contextReader{ctx, io.NewSectionReader(s.content, 0, s.size)}
 }
 
 // unchanged returns an error if the file was written since it was opened.
 func (s *Source) unchanged() error {
+	if s.file == nil {
+		return nil
+	}
 	now, err := s.file.Stat()
-	if err == nil && (now.Size() != s.opened.Size() || !now.ModTime().Equal(s.opened.ModTime())) {
+	if err == nil && (now.Size() != s.size || !now.ModTime().Equal(s.modified)) {
 		err = fmt.Errorf("%s has changed while it was read", s.name)
 	}
 	return err

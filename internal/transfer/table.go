@@ -16,12 +16,14 @@ import (
 type table struct {
 	options *Options
 	notes   *notes
+	header  *header
 	names   []string // of the columns; "" if the header has none
 	named   int      // the number of columns up to the last with a name
 	spaced  bool     // a space follows each delimiter of the header
 
-	// The columns; -1 if there is none. Without one for values, rows become JSON objects.
-	key, value, contentType, expires, ttl int
+	keys []int // the columns of the key's template
+	// The other columns; -1 if there is none. Without one for values, rows become JSON objects.
+	value, contentType, expires, ttl int
 }
 
 // readTable reads CSV or TSV.
@@ -38,55 +40,79 @@ func readTable(open func() io.Reader, o *Options, n *notes, yield func(*record) 
 	if _, err := io.CopyN(io.Discard, text, int64(h.offset)); err != nil {
 		return err
 	}
-	rows := rowReader{in: newInput(text, h.nextLine), delimiter: h.delimiter, lineEnd: h.lineEnd}
+	rows := rowReader{in: newInput(text, h.nextLine), delimiter: h.delimiter, quoting: o.Quoting, lineEnd: h.lineEnd}
 	var r row
-	var last record
+	totals := 0 // the line of the latest row, if it looks like totals
 	for {
 		err := rows.read(&r)
 		switch {
 		case rows.in.err != nil:
 			return rows.in.err
 		case err == io.EOF:
-			if t.value < 0 && totalsKey.MatchString(last.key) {
-				n.add(last.line, "the last row looks like totals, and is imported like the others")
+			if totals != 0 {
+				n.add(totals, "the last row looks like totals, and is imported like the others")
 			}
 			return nil
 		case err != nil:
 			return err
 		case r.empty():
 			continue
+		case r.line == h.nextLine && h.line != 0 && !o.Verbatim && r.underlines():
+			n.add(r.line, "the dashes below the header are skipped; --verbatim imports them")
+			continue
 		}
-		if last, err = t.record(&r); err != nil {
+		rec, err := t.record(&r)
+		if err != nil {
 			return err
 		}
-		rec := last
+		if totals = 0; o.picksKey() && totalsKey.MatchString(strings.TrimSpace(r.cells[t.keys[0]].text)) {
+			totals = r.line
+		}
 		if err := yield(&rec); err != nil {
 			return err
 		}
 	}
 }
 
-var totalsKey = regexp.MustCompile(`^(?i:(grand )?totals?|sum):?$`)
+var (
+	totalsKey = regexp.MustCompile(`^(?i:(grand )?totals?|sum):?$|^\(\d+ rows?( affected)?\)$`)
+	dashes    = regexp.MustCompile(`^ *(:?--+:?|:-+:?|-:)? *$`)
+	// escapeInCell is how databases write a tab, a line break, a backslash or NULL.
+	escapeInCell = regexp.MustCompile(`\\[tnr\\]|^\\N$`)
+)
+
+// underlines reports whether a row is the line that Markdown and some databases draw below a header.
+func (r *row) underlines() bool {
+	return !slices.ContainsFunc(r.cells, func(c cell) bool { return c.quoted || !dashes.MatchString(c.text) })
+}
 
 func newTable(h *header, o *Options, n *notes) (*table, error) {
-	t := &table{options: o, notes: n, spaced: len(h.cells) > 1, value: -1, contentType: -1, expires: -1, ttl: -1}
+	t := &table{options: o, notes: n, header: h, spaced: len(h.cells) > 1, value: -1, contentType: -1, expires: -1, ttl: -1}
 	for i, c := range h.cells {
-		t.names = append(t.names, strings.TrimSpace(c.text))
+		name := strings.TrimSpace(c.text)
+		if plain := unprotect(name); !o.Verbatim && plain != name && utf8.ValidString(plain) {
+			name = plain
+			n.add(h.line, apostropheRemoved)
+		}
+		t.names = append(t.names, name)
 		if !c.blank() {
 			t.named = i + 1
 			t.spaced = t.spaced && (i == 0 || !c.quoted && c.text[0] == ' ')
 		}
 	}
-	t.spaced = t.spaced && t.named > 1
-	key, value := o.columns()
-	t.key = h.column(key)
-	if value != "" {
+	if t.spaced = t.spaced && t.named > 1 && !o.Verbatim; t.spaced && !o.Trim {
+		n.add(0, "a space follows each delimiter of the header, so it is removed in the rows too; --verbatim keeps it")
+	}
+	if h.missing(o) != "" {
+		return nil, fmt.Errorf("--columns must name the columns for keys and values: %s", strings.Join(o.columns(), ","))
+	}
+	for _, name := range o.key.names {
+		t.keys = append(t.keys, h.column(name))
+	}
+	if value := o.valueName(); value != "" {
 		t.value = h.column(value)
 	}
-	if t.key < 0 || value != "" && t.value < 0 {
-		return nil, fmt.Errorf("--columns must name the columns for keys and values: %s", strings.Trim(key+","+value, ","))
-	}
-	if o.Key == "" && o.Value == "" {
+	if !o.picksKey() && o.Value == "" {
 		t.contentType, t.expires, t.ttl = h.column("content_type"), h.column("expires"), h.column("ttl")
 	}
 	return t, t.checkNames(max(h.line, 1))
@@ -94,7 +120,7 @@ func newTable(h *header, o *Options, n *notes) (*table, error) {
 
 // checkNames refuses a name that could mean two columns, and notes the columns that are left out.
 func (t *table) checkNames(line int) error {
-	used := []int{t.key, t.value, t.contentType, t.expires, t.ttl}
+	used := append([]int{t.value, t.contentType, t.expires, t.ttl}, t.keys...)
 	first := map[string]int{}
 	for i, name := range t.names {
 		if name == "" {
@@ -102,7 +128,8 @@ func (t *table) checkNames(line int) error {
 		}
 		other, twice := first[name]
 		first[name] = i
-		if t.value >= 0 {
+		// In a whole row, names that differ in case are two members. The key must then be named exactly.
+		if t.value >= 0 || !twice && slices.ContainsFunc(t.options.key.names, func(key string) bool { return sameName(key, name) && !slices.Contains(t.names, key) }) {
 			at := slices.IndexFunc(used, func(u int) bool { return u >= 0 && u != i && sameName(t.names[u], name) })
 			if twice = at >= 0 && !slices.Contains(used, i); twice {
 				other = used[at]
@@ -112,28 +139,58 @@ func (t *table) checkNames(line int) error {
 		case twice:
 			return errorAt(line, "columns %d and %d are both named %s: rename one", min(other, i)+1, max(other, i)+1, quoted(name))
 		case t.value >= 0 && t.options.Value == "" && !slices.Contains(used, i):
-			t.notes.add(0, "the column "+quoted(name)+" is left out; with --key, whole rows become JSON objects")
+			t.notes.addNamed(0, "the column "+quoted(name)+" is left out; with --key, whole rows become JSON objects")
 		}
 	}
 	return nil
 }
 
-func (t *table) record(r *row) (record, error) {
-	rec := record{line: r.line}
+// checkRow returns an error unless a row has the header's cells, and notes what it may be instead.
+func (t *table) checkRow(r *row) error {
+	hint := ""
+	if t.options.Quoting == "" && slices.ContainsFunc(r.cells, func(c cell) bool { return c.quoted }) {
+		hint = "; " + keepQuotes
+	}
 	if len(r.cells) < t.named {
-		return rec, errorAt(r.line, "the row has %d of the header's %d cells, and begins with %s: complete it or remove it", len(r.cells), t.named, quoted(r.cells[0].text))
+		return errorAt(r.line, "the row has %d of the header's %d cells, and begins with %s: complete it or remove it%s", len(r.cells), t.named, quoted(r.cells[0].text), hint)
 	}
 	for i := t.named; i < len(r.cells); i++ {
 		if !r.cells[i].blank() {
-			return rec, errorAt(r.line, "the cell %s is in column %d, but the header has %d: put a text that contains the delimiter in quotes, or name the column",
-				quoted(r.cells[i].text), i+1, t.named)
+			return errorAt(r.line, "the cell %s is in column %d, but the header has %d: put a text that contains the delimiter in quotes, or name the column%s",
+				quoted(r.cells[i].text), i+1, t.named, hint)
 		}
 	}
-	if rec.key = t.text(r, t.key); rec.key == "" {
-		return rec, errorAt(r.line, "the column %s is empty: every row needs a key", quoted(t.names[t.key]))
+	if t.notes == nil { // Check has seen the row
+		return nil
 	}
-	if rec.key == t.names[t.key] && t.named > 1 && slices.EqualFunc(r.cells[:t.named], t.names[:t.named], func(c cell, name string) bool { return c.text == name }) {
+	if t.options.Quoting == "" && r.hidesRows(t.header.delimiter, t.named, max(len(t.names), len(r.cells))) {
+		if t.header.delimiter == '\t' && !r.allQuoted() && !t.header.allQuoted() {
+			return errorAt(r.line, "a quote joins this line and the next ones, which may also be rows of their own: use --quoting none if quotes are text, or --quoting quotes")
+		}
+		t.notes.add(r.line, "a cell in quotes goes on over lines that look like rows; "+keepQuotes)
+	}
+	if slices.EqualFunc(r.cells[:t.named], t.names[:t.named], func(c cell, name string) bool { return strings.EqualFold(strings.TrimSpace(c.text), name) }) {
 		t.notes.add(r.line, "the row repeats the header, and is imported like the others")
+	}
+	if first := r.cells[0]; !first.quoted && (strings.HasPrefix(first.text, "#") || strings.HasPrefix(first.text, "//")) {
+		t.notes.add(r.line, "the row begins like a comment, and is imported like the others")
+	}
+	return nil
+}
+
+func (t *table) record(r *row) (rec record, err error) {
+	if err := t.checkRow(r); err != nil {
+		return rec, err
+	}
+	rec.line = r.line
+	rec.key, err = t.options.key.key(func(i int) (string, error) {
+		if text := t.text(r, t.keys[i]); text != "" {
+			return text, nil
+		}
+		return "", errorAt(r.line, "the column %s is empty: every row needs a key", quoted(t.names[t.keys[i]]))
+	})
+	if err != nil {
+		return rec, err
 	}
 	if t.value < 0 {
 		rec.value, rec.contentType = t.object(r), jsonType
@@ -153,6 +210,7 @@ func (t *table) record(r *row) (record, error) {
 // text returns what a cell stands for.
 func (t *table) text(r *row, column int) string {
 	c := r.cells[column]
+	t.noteCell(r.line, c)
 	if t.options.Verbatim {
 		return c.text
 	}
@@ -164,16 +222,39 @@ func (t *table) text(r *row, column int) string {
 	case t.options.Trim:
 		c.text = trimmed
 	case c.quoted:
-	case column == t.key:
+	case slices.Contains(t.keys, column):
 		t.notes.add(r.line, "spaces around the key are removed; quotes keep them")
 		c.text = trimmed
 	default:
 		t.notes.add(r.line, "spaces around a value are kept; --trim removes them")
 	}
-	if text := unprotect(c.text); t.value >= 0 || utf8.ValidString(text) { // JSON cannot hold other bytes
+	if text := unprotect(c.text); text != c.text && (t.value >= 0 || utf8.ValidString(text)) { // JSON cannot hold other bytes
+		t.notes.add(r.line, apostropheRemoved)
 		return text
 	}
 	return c.text
+}
+
+const apostropheRemoved = "an apostrophe before a formula or base64: is read as the mark that an export adds; --verbatim keeps it"
+
+// noteCell notes what other programs write to mean something else.
+func (t *table) noteCell(line int, c cell) {
+	if t.notes == nil {
+		return
+	}
+	if c.newLineEnds {
+		t.notes.add(line, "line breaks inside a cell are stored as LF")
+	}
+	switch tabs := t.header.delimiter == '\t'; {
+	case t.options.Quoting != "":
+	case c.quoted && (tabs || t.header.delimiter == '|') && !t.header.allQuoted(), c.padded && !t.spaced:
+		t.notes.add(line, "quotes around a cell are removed; "+keepQuotes)
+	case c.quoted:
+	case strings.HasPrefix(c.text, `="`) && strings.HasSuffix(c.text, `"`):
+		t.notes.add(line, `a cell such as ="007" is stored as it is written, not as a spreadsheet shows it`)
+	case (tabs || c.text == `\N`) && strings.Contains(c.text, `\`) && escapeInCell.MatchString(c.text):
+		t.notes.add(line, `backslashes are kept; --quoting backslash reads \t, \n, \\ and \N as databases write them`)
+	}
 }
 
 // object returns a row as a JSON object of strings.
@@ -185,7 +266,7 @@ func (t *table) object(r *row) []byte {
 				continue
 			}
 			name = fmt.Sprint("column ", i+1)
-			t.notes.add(0, "a column without a name is stored as "+quoted(name))
+			t.notes.addNamed(0, "a column without a name is stored as "+quoted(name))
 		}
 		if len(b) > 1 {
 			b = append(b, ',')

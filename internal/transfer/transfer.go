@@ -4,58 +4,16 @@
 // An import reads its file at least twice. Check reads all of it and touches no cluster, so a file
 // with a mistake writes nothing. Write then reads it again. Neither holds more than a few batches
 // in memory.
+//
+// Where a file can be read in two ways, a reader returns an error that names the option which decides,
+// or adds a note that says what it chose.
 package transfer
 
 import (
-	"errors"
 	"fmt"
-	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 )
-
-// Format is a file format.
-type Format string
-
-// The formats. All of them can be imported and exported.
-const (
-	JSONLines Format = "jsonl"  // an object for each key; the only lossless format
-	CSV       Format = "csv"    // a table; on import, with any usual delimiter
-	TSV       Format = "tsv"    // the same, with tabs
-	JSON      Format = "json"   // one object whose members are the keys
-	Env       Format = "env"    // NAME=value
-	Consul    Format = "consul" // as written by 'consul kv export'
-	Etcd      Format = "etcd"   // as written by 'etcdctl get -w json'
-)
-
-// Formats lists the names of the formats.
-var Formats = []string{string(JSONLines), string(CSV), string(TSV), string(JSON), string(Env), string(Consul), string(Etcd)}
-
-// ParseFormat returns the format with a name or file extension.
-func ParseFormat(name string) (Format, error) {
-	switch name = strings.ToLower(name); {
-	case slices.Contains(Formats, name):
-		return Format(name), nil
-	case name == "ndjson":
-		return JSONLines, nil
-	case name == "tab":
-		return TSV, nil
-	}
-	return "", errors.New("want one of " + strings.Join(Formats, ", "))
-}
-
-// FormatOf returns the format that a file's name suggests, "" if there is none.
-func FormatOf(path string) Format {
-	if f, err := ParseFormat(strings.TrimPrefix(filepath.Ext(path), ".")); err == nil {
-		return f
-	}
-	if strings.HasPrefix(strings.ToLower(filepath.Base(path)), ".env.") { // .env.local
-		return Env
-	}
-	return ""
-}
 
 // recordBytesMax bounds the text of one record. JSON may need six bytes for each byte of a value.
 const recordBytesMax = 32 << 20
@@ -95,31 +53,52 @@ func quoted[T string | []byte](text T) string {
 	return fmt.Sprintf("%q…", text[:end])
 }
 
-// notesMax bounds the notes about one file.
+// notesMax bounds the notes that quote names from one file.
 const notesMax = 20
 
 // notes collects what the user should know about a file that has no mistake. A note that applies to
 // many lines is reported once. Adding to a nil *notes does nothing.
-type notes struct{ all []note }
-
-type note struct {
-	text        string
-	line, count int // line 0: about the whole file
+type notes struct {
+	all   []note
+	named int // of them
 }
 
+type note struct {
+	text       string
+	line, last int // the first line and the latest; 0: about the whole file
+	count      int // of lines
+}
+
+// add adds a note whose text does not depend on the file, so there are few of them.
 func (n *notes) add(line int, text string) {
-	if n == nil {
-		return
+	if n != nil && !n.repeat(line, text) {
+		n.all = append(n.all, note{text, line, line, 1})
 	}
+}
+
+// addNamed adds a note of which a file may cause any number.
+func (n *notes) addNamed(line int, text string) {
+	switch {
+	case n == nil || n.repeat(line, text):
+	case n.named < notesMax:
+		n.named++
+		n.add(line, text)
+	default:
+		n.add(0, "notes about further columns and members are not shown")
+	}
+}
+
+// repeat counts a note that is there already, and reports whether it was.
+func (n *notes) repeat(line int, text string) bool {
 	for i := range n.all {
-		if n.all[i].text == text {
-			n.all[i].count++
-			return
+		if note := &n.all[i]; note.text == text {
+			if line != note.last {
+				note.count, note.last = note.count+1, line
+			}
+			return true
 		}
 	}
-	if len(n.all) < notesMax {
-		n.all = append(n.all, note{text, line, 1})
-	}
+	return false
 }
 
 func (n *notes) list() []string {
