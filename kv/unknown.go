@@ -26,6 +26,11 @@ func writeHasUnknown(c *kvpb.Command) bool {
 		if unknownIn(txn) {
 			return true
 		}
+		for _, r := range txn.Writable {
+			if unknownIn(r) {
+				return true
+			}
+		}
 		for g := range GuardsOf(txn) {
 			if unknownIn(g) {
 				return true

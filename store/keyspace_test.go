@@ -400,8 +400,39 @@ func TestLocksHoldUpOnlyTheLeasesOfTheirKeys(t *testing.T) {
 	}
 }
 
+// Leases of both entry formats expire, also one that is granted after a search has found none due.
+func TestLeasesExpireAcrossFormats(t *testing.T) {
+	s := newSpaced(t, kvpb.KeyspaceStage_STAGE_OPEN)
+	expire := func(after time.Duration, left int64) {
+		t.Helper()
+		s.pass(after)
+		if c, due := s.r.RevokeCommand(s.l.nowMs, 0); due {
+			s.send(c)
+		}
+		if s.status().Leases != left {
+			t.Fatalf("got %v, want %d leases", s.status(), left)
+		}
+	}
+	s.do(0, grant(1, 10_000))
+	s.do(0, grant(2, 10_000))
+	expire(time.Second, 2)
+	s.format = kv.EntryFormat4
+	s.do(0, aboutLease(kvpb.OpKind_OP_RENEW, 2))
+	s.do(0, grant(3, 2000))
+	expire(time.Second, 3)
+	expire(time.Second, 2)
+	expire(7*time.Second, 1)
+	expire(time.Second, 0)
+	if err := s.r.inView(func(v view) error {
+		return eachRow(sameView{v.it}, v.state, tableDeadlines, nil, nil, func(key, _ []byte) (bool, error) { return false, fmt.Errorf("the row %q is left", key) })
+	}); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestLeasesOfLimitedCallers(t *testing.T) {
 	s := newSpaced(t, kvpb.KeyspaceStage_STAGE_OPEN)
+	s.format = kv.EntryFormat4
 	as := func(prefix string, reason kvpb.Reason, op *kvpb.Op) {
 		t.Helper()
 		txn := then(op)

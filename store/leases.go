@@ -2,7 +2,9 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/quorate-db/quorate/kv"
@@ -11,23 +13,30 @@ import (
 	"github.com/quorate-db/quorate/store/engine"
 )
 
-// decodeLease reads the row of a lease. That of a limited one has a fifth number, and needs kv.Level4.
-func decodeLease(key, content []byte) (*kvpb.Lease, error) {
+// From kv.EntryFormat4 on, the row of a lease has flags as a fifth number.
+const (
+	leaseLimited = 1 << iota
+	// leaseUnlisted: it has no row in tableDeadlines. Only older releases read that table, and moving the
+	// row took most of the time of a renewal.
+	leaseUnlisted
+)
+
+func decodeLease(key, content []byte) (_ *kvpb.Lease, flags int64, err error) {
 	l, f := &kvpb.Lease{Id: numberOf(key, 0)}, fieldReader{rest: content}
 	f.numbers(&l.TtlMs, &l.DeadlineMs, &l.KeyCount, &l.Bytes)
 	if len(f.rest) > 0 {
-		l.Limited = f.number() == 1
+		f.numbers(&flags)
 	}
-	if f.err != nil || len(f.rest) > 0 {
-		return l, errChecksum
+	if l.Limited = flags&leaseLimited != 0; f.err != nil || len(f.rest) > 0 {
+		err = errChecksum
 	}
-	return l, nil
+	return l, flags, err
 }
 
 // readLease returns nil if there is no such lease.
 func readLease(src iterSource, s *state, id int64) (l *kvpb.Lease, err error) {
 	err = eachRowOf(src, s, tableLeases, id, func(key, content []byte) (_ bool, err error) {
-		l, err = decodeLease(key, content)
+		l, _, err = decodeLease(key, content)
 		return false, err
 	})
 	return l, err
@@ -55,7 +64,7 @@ func queryLeases(src iterSource, s *state, q *kvpb.LeaseQuery) (out []*kvpb.Leas
 		return []*kvpb.Lease{l}, err
 	}
 	err = eachRow(src, s, tableLeases, bigEndian(q.After), nil, func(key, content []byte) (bool, error) {
-		l, err := decodeLease(key, content)
+		l, _, err := decodeLease(key, content)
 		if l.Id != q.After {
 			out = append(out, l)
 		}
@@ -75,14 +84,12 @@ func (r *Replica) RevokeCommand(nowMs, sinceMs int64) (*kvpb.Command, bool) {
 	c := &kvpb.Command{Kind: kvpb.CommandKind_COMMAND_WRITE}
 	err := r.inView(func(v view) error {
 		due, err := r.dueLeases(v, nowMs, sinceMs)
-		if err == nil && v.locked != 0 {
+		if err == nil && v.locked != 0 && len(due) > 0 {
 			due, err = v.unlockedFirst(due)
 		}
 		for keys := int64(0); err == nil && len(due) > 0 && len(c.Txns) < kv.OpsMax && keys < sweepItemsMax; due = due[1:] {
-			var l *kvpb.Lease
-			l, err = readLease(sameView{v.it}, v.state, due[0])
-			keys += l.GetKeyCount()
-			op := &kvpb.Op{Kind: kvpb.OpKind_OP_REVOKE, Key: v.desc.Start, Lease: due[0], DueMs: nowMs}
+			keys += due[0].KeyCount
+			op := &kvpb.Op{Kind: kvpb.OpKind_OP_REVOKE, Key: v.desc.Start, Lease: due[0].Id, DueMs: nowMs}
 			c.Txns = append(c.Txns, &kvpb.Txn{Then: []*kvpb.Op{op}})
 		}
 		return err
@@ -96,30 +103,40 @@ func (r *Replica) RevokeCommand(nowMs, sinceMs int64) (*kvpb.Command, bool) {
 	return c, true
 }
 
-// dueLeases returns the first kv.OpsMax leases that are due, or all of them if some may be locked.
-func (r *Replica) dueLeases(v view, nowMs, sinceMs int64) (due []int64, err error) {
-	from, below := r.deadlinesFrom.Load(), max(nowMs, 0)+1
-	if from >= below {
+// leaseScan is what a replica has found when it last read all leases.
+type leaseScan struct {
+	applied kv.Applied
+	firstMs int64 // the earliest deadline
+}
+
+// rulesOut reports whether no lease can be due, also none that was granted since. It may be called on nil.
+func (s *leaseScan) rulesOut(applied kv.Applied, nowMs int64) bool {
+	return s != nil && nowMs < s.firstMs && (applied.Index == s.applied.Index || nowMs < s.applied.NowMs+kv.LeaseTTLMin.Milliseconds())
+}
+
+// dueLeases returns leases that are due, by deadline: kv.OpsMax at most, or all if some may be locked.
+func (r *Replica) dueLeases(v view, nowMs, sinceMs int64) (due []*kvpb.Lease, err error) {
+	if r.leaseScan.Load().rulesOut(v.applied, nowMs) {
 		return nil, nil
 	}
-	first := min(below, v.applied.NowMs) // later entries set later deadlines
-	err = eachRow(sameView{v.it}, v.state, tableDeadlines, bigEndian(from), bigEndian(below), func(key, content []byte) (bool, error) {
-		var ttlMs int64
-		err := readNumbers(content, &ttlMs)
-		first = min(first, numberOf(key, 0))
-		if nowMs-sinceMs >= kv.LeaseSpared(ttlMs).Milliseconds() || planted.On(planted.LeasesNotSpared) {
-			due = append(due, numberOf(key, 1))
+	scan := &leaseScan{applied: v.applied, firstMs: math.MaxInt64}
+	err = eachRow(sameView{v.it}, v.state, tableLeases, nil, nil, func(key, content []byte) (bool, error) {
+		l, _, err := decodeLease(key, content)
+		scan.firstMs = min(scan.firstMs, l.DeadlineMs)
+		if l.DeadlineMs <= nowMs && (nowMs-sinceMs >= kv.LeaseSpared(l.TtlMs).Milliseconds() || planted.On(planted.LeasesNotSpared)) {
+			due = append(due, l)
 		}
 		return len(due) < kv.OpsMax || v.locked != 0, err
 	})
-	if err == nil {
-		r.deadlinesFrom.Store(max(first, 0))
+	if err == nil && len(due) == 0 {
+		r.leaseScan.Store(scan)
 	}
+	slices.SortStableFunc(due, func(a, b *kvpb.Lease) int { return cmp.Compare(a.DeadlineMs, b.DeadlineMs) })
 	return due, err
 }
 
 // unlockedFirst returns the first kv.OpsMax leases without a locked key, or all if there is no such lease.
-func (v view) unlockedFirst(leases []int64) (free []int64, err error) {
+func (v view) unlockedFirst(leases []*kvpb.Lease) (free []*kvpb.Lease, err error) {
 	var locked []kv.Span
 	err = visitAttempts(sameView{v.it}, &v.layout, tableLocks, func(lock *kvpb.Attempt) bool {
 		locked = append(locked, kv.Span{Start: lock.Keys[0].Key, End: endOf(lock.Keys[0])})
@@ -127,7 +144,7 @@ func (v view) unlockedFirst(leases []int64) (free []int64, err error) {
 	})
 	for i := 0; i < len(leases) && len(free) < kv.OpsMax && err == nil; i++ {
 		var keys [][]byte
-		keys, err = attachedKeys(sameView{v.it}, v.state, leases[i])
+		keys, err = attachedKeys(sameView{v.it}, v.state, leases[i].Id)
 		if !slices.ContainsFunc(locked, func(s kv.Span) bool {
 			at, _ := slices.BinarySearchFunc(keys, s.Start, bytes.Compare)
 			return at < len(keys) && s.Contains(keys[at])
@@ -145,6 +162,7 @@ func (v view) unlockedFirst(leases []int64) (free []int64, err error) {
 type heldLease struct {
 	*kvpb.Lease
 	storedMs int64 // its deadline before the transaction, 0 if it is new
+	unlisted bool  // see leaseUnlisted
 	revoked  bool
 }
 
@@ -161,13 +179,16 @@ func (a *applier) lease(id int64) (*heldLease, error) {
 		return nil, err
 	}
 	var l *kvpb.Lease
+	var flags int64
 	if value, err = unseal(key, value); err == nil {
-		l, err = decodeLease(key, value)
+		l, flags, err = decodeLease(key, value)
 	}
 	if err := closeWith(closer, err); err != nil {
 		return nil, err
 	}
-	return a.hold(l, l.DeadlineMs), nil
+	held := a.hold(l, l.DeadlineMs)
+	held.unlisted = flags&leaseUnlisted != 0
+	return held, nil
 }
 
 func (a *applier) hold(l *kvpb.Lease, storedMs int64) *heldLease {
@@ -337,10 +358,10 @@ func (a *applier) writeLeases() {
 }
 
 func (a *applier) writeLease(l *heldLease) {
-	st, moved := &a.st, l.storedMs != l.DeadlineMs
+	st, moved, listed := &a.st, l.storedMs != l.DeadlineMs, a.format < kv.EntryFormat4 && !l.unlisted
 	if l.storedMs == 0 {
 		st.ks.leases++
-	} else if moved || l.revoked {
+	} else if !l.unlisted && (moved || l.revoked || !listed) {
 		a.batch.Delete(st.row(tableDeadlines, l.storedMs, l.Id))
 	}
 	if l.revoked {
@@ -348,14 +369,20 @@ func (a *applier) writeLease(l *heldLease) {
 		a.batch.Delete(st.row(tableLeases, l.Id))
 		return
 	}
-	numbers := []int64{l.TtlMs, l.DeadlineMs, l.KeyCount, l.Bytes}
+	var flags int64
 	if l.Limited {
-		numbers = append(numbers, 1)
+		flags = leaseLimited
 	}
-	a.setRow(st.row(tableLeases, l.Id), numbers...)
-	if moved {
+	if !listed {
+		flags |= leaseUnlisted
+	} else if moved {
 		a.setRow(st.row(tableDeadlines, l.DeadlineMs, l.Id), l.TtlMs)
 	}
+	numbers := []int64{l.TtlMs, l.DeadlineMs, l.KeyCount, l.Bytes, flags}
+	if flags == 0 {
+		numbers = numbers[:4]
+	}
+	a.setRow(st.row(tableLeases, l.Id), numbers...)
 }
 
 // renewAll lets every lease begin a full TTL.

@@ -30,11 +30,9 @@ type Replica struct {
 	prepareView  atomic.Pointer[image]
 	frozenOnDisk atomic.Uint64
 
-	sparse  sparseRanges
-	counted atomic.Pointer[keyCounts]
-	// No lease has a deadline below deadlinesFrom. Each renewal leaves a removed row there, which the
-	// engine keeps for a while.
-	deadlinesFrom atomic.Int64
+	sparse    sparseRanges
+	counted   atomic.Pointer[keyCounts]
+	leaseScan atomic.Pointer[leaseScan]
 
 	damage atomic.Pointer[error] // see Damage
 	pin    atomic.Pointer[pin]   // see DigestAt
