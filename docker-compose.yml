@@ -1,6 +1,6 @@
 # Five nodes, each a container with its own volume, reachable on 127.0.0.1:7001 to 7005.
 #
-#   docker compose up -d                                start the cluster
+#   docker compose up -d                                start the cluster, and wait until it serves
 #   docker compose exec node1 /quorate nodes            list its nodes
 #   TOKEN=$(docker compose exec -T node1 /quorate token create --role writer --name me)
 #   curl -H "Authorization: Bearer $TOKEN" http://127.0.0.1:7001/v1/cluster
@@ -131,6 +131,24 @@ services:
       QUORATE_PEER_ADVERTISE: node5:7101
     ports: ["127.0.0.1:${QUORATE_PORT5:-7005}:7001"]
     volumes: ["data5:/data", "secret:/secret:ro", "tokens:/tokens"]
+
+  # Does nothing, but makes `up -d` wait until the nodes serve and the root token exists.
+  ready:
+    image: ${QUORATE_IMAGE:-quorate:local}
+    container_name: ${QUORATE_PREFIX:-quorate}-ready
+    command: [--version]
+    restart: "no"
+    network_mode: none
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    healthcheck: {disable: true}
+    depends_on:
+      node1: {condition: service_healthy}
+      node2: {condition: service_healthy}
+      node3: {condition: service_healthy}
+      node4: {condition: service_healthy}
+      node5: {condition: service_healthy}
 
   # Creates a token for Prometheus, which can read metrics but no keys, if it does not exist, and exits.
   prometheus-token:

@@ -30,6 +30,7 @@ func TestCompose(t *testing.T) {
 	t.Run("logs", func(t *testing.T) { testLogs(t, c) })
 	t.Run("cluster", func(t *testing.T) { testCluster(t, c) })
 	t.Run("tokens", func(t *testing.T) { testTokens(t, c) })
+	t.Run("piped import", func(t *testing.T) { testPipedImport(t, c) })
 
 	h := history.NewRecorder()
 	l := load.Start(t, load.Options{Endpoints: c.endpoints(), Token: c.token, Clients: 8, Rate: 300, Timeout: 10 * time.Second, Seed: 1}, h)

@@ -76,7 +76,7 @@ func engine(t *testing.T) []string {
 }
 
 // up builds the image around a binary of this tree, starts the compose file as it
-// is, and waits until all containers are healthy.
+// is, which waits until all containers are healthy.
 func up(t *testing.T) *compose {
 	t.Helper()
 	c := &compose{command: engine(t), root: harness.Root(t), port: harness.FreePorts(t, nodes, 0)}
@@ -89,7 +89,7 @@ func up(t *testing.T) *compose {
 	t.Cleanup(func() { c.down(t) })
 	c.build(t)
 	c.run(t, "up", "-d", "--no-build")
-	c.waitHealthy(t)
+	c.run(t, "exec", "-T", "node1", "/quorate", "nodes") // at once, as in getting-started.md
 	c.token = c.rootToken(t)
 	return c
 }
@@ -98,10 +98,7 @@ func up(t *testing.T) *compose {
 func (c *compose) rootToken(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "root.token")
-	harness.Eventually(t, "root token", func(ctx context.Context) error {
-		_, err := command(ctx, "", nil, "docker", "cp", c.container(1)+":/tokens/root.token", path)
-		return err
-	})
+	c.docker(t, "cp", c.container(1)+":/tokens/root.token", path)
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -47,3 +47,14 @@ func TestImageFromSource(t *testing.T) {
 		t.Errorf("the images differ:\n%s\n%s", a, b)
 	}
 }
+
+// testPipedImport imports from standard input in a container, which has no /tmp.
+func testPipedImport(t *testing.T, c *compose) {
+	const script = `printf 'key,value\npiped,1\n' | docker exec -i "$1" /quorate import -`
+	if _, err := command(t.Context(), "", nil, "sh", "-c", script, "sh", c.container(1)); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.docker(t, "exec", c.container(2), "/quorate", "get", "piped"); strings.TrimSpace(got) != "1" {
+		t.Errorf("the imported key has the value %q", got)
+	}
+}
