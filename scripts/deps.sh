@@ -10,6 +10,7 @@ go -C tools/openapi mod download
 go -C tools/release mod download
 go -C test/browser mod download
 go -C test/etcd mod download
+go -C test/helm mod download
 
 missing() { # prints the packages whose commands are missing
   command -v gcc >/dev/null || echo gcc libc6-dev     # race detector

@@ -233,7 +233,7 @@ func TestNoFlagTakesASecret(t *testing.T) {
 	walk = func(cmd *cobra.Command) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			for _, word := range []string{"token", "secret", "password"} {
-				if strings.Contains(f.Name, word) && !strings.HasSuffix(f.Name, "-file") {
+				if strings.Contains(f.Name, word) && !strings.HasSuffix(f.Name, "-file") && !strings.HasSuffix(f.Name, "-dir") {
 					t.Errorf("%s --%s: give a file instead", cmd.CommandPath(), f.Name)
 				}
 			}

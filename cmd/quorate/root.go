@@ -18,7 +18,7 @@ const envPrefix = "QUORATE_"
 
 // serverCommands are the commands that run nodes instead of talking to them.
 func serverCommands(env lookupEnv) []*cobra.Command {
-	return []*cobra.Command{serveCommand(env), devCommand(env), secretCommand(env), certCommand(env), recoverCommand(env)}
+	return []*cobra.Command{serveCommand(env), devCommand(env), secretCommand(env), certCommand(env), recoverCommand(env), kubernetesCommand(env)}
 }
 
 // newRoot returns the root command with the commands that talk to a cluster and the given ones.

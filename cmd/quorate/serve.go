@@ -44,6 +44,7 @@ func addSecurity(f *pflag.FlagSet, c *server.Config) {
 	f.BoolVar(&c.Security.PrivateHTTP, "private-http", false, "clients reach this node only from its own machine, over a private network or through a TLS proxy: do not warn that tokens travel over plain HTTP")
 	f.BoolVar(&c.Auth.On, "auth", false, "require tokens from clients; the first start of the cluster prints its root token once to standard output")
 	f.StringVar(&c.Auth.RootTokenFile, "root-token-file", "", "write the root token to this file instead, if this node creates it")
+	f.StringVar(&c.Auth.InitialTokens, "initial-tokens-dir", "", "new cluster: create no root token, and accept those in this folder's root.token and, if they exist, backup.token and metrics.token")
 }
 
 // addAccess declares the flags for how clients reach the node, apart from its HTTP address.

@@ -15,6 +15,16 @@
 #
 # Before use, set the image, the size of the volumes and the resources. If you change replicas, change QUORATE_EXPECT
 # and QUORATE_JOIN too (they only matter for the first start).
+#
+# NEVER LOWER replicas BEFORE THE NODES ARE REMOVED, or shards lose their majority. From five nodes to three, with an
+# administrator's token and a port-forward to the service:
+#
+#   quorate kubernetes shrink quorate 3           # moves the replicas off quorate-3 and quorate-4, and waits
+#   kubectl scale statefulset/quorate --replicas=3
+#   kubectl delete pvc data-quorate-3 data-quorate-4
+#
+# A removed node cannot start on its old volume, so delete these before you scale up again. If one of them has the
+# root token, create an administrator's token first. The chart in deploy/helm does all this by itself.
 apiVersion: v1
 kind: Service
 metadata:

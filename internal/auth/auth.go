@@ -19,13 +19,14 @@ import (
 
 const auditFile = "audit.log"
 
-// Options connect a Service to its node. All fields but RootToken are required.
+// Options connect a Service to its node. All fields but RootToken and Initial are required.
 type Options struct {
 	Self      kv.NodeID
 	DataDir   string
 	Mesh      peer.Mesh
 	AuditLogs *AuditLogs
 	RootToken Delivery
+	Initial   []kv.TokenOrder  // from ReadInitialTokens; they replace the root token that a node would create
 	Steady    func() time.Time // a monotonic clock
 	Log       *slog.Logger
 
@@ -65,6 +66,7 @@ func Start(o Options) (*Service, error) {
 	s.wg.Go(func() { s.tokens.follow(ctx) })
 	b := &bootstrap{
 		delivery: o.RootToken,
+		initial:  o.Initial,
 		pending:  filepath.Join(o.DataDir, pendingFile),
 		tokens:   func() *meta.TokenSet { return o.Meta.State().Tokens() },
 		changed:  o.Meta.Changed,

@@ -31,6 +31,7 @@ const (
 // node shows it at least once.
 type bootstrap struct {
 	delivery Delivery
+	initial  []kv.TokenOrder
 	pending  string // path
 	tokens   func() *meta.TokenSet
 	changed  func() <-chan struct{}
@@ -74,6 +75,9 @@ func (b *bootstrap) step(ctx context.Context) (done bool, err error) {
 			return false, errors.New("waiting for the meta shard's leader to create it; check that every node runs and was started with --auth")
 		}
 		return false, nil
+	}
+	if len(b.initial) > 0 {
+		return false, b.createInitial(ctx)
 	}
 	text, err := b.mint()
 	if err != nil {

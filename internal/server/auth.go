@@ -2,12 +2,15 @@ package server
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 
 	"github.com/quorate-db/quorate/httpd"
 	"github.com/quorate-db/quorate/internal/audit"
 	"github.com/quorate-db/quorate/internal/auth"
 	"github.com/quorate-db/quorate/internal/gateway"
+	"github.com/quorate-db/quorate/kv"
 )
 
 // authentication connects package auth to the servers for clients. Without --auth, only close is set.
@@ -18,18 +21,45 @@ type authentication struct {
 	close  func()
 }
 
+func (a Auth) validate() error {
+	switch {
+	case a.RootTokenFile != "" && !a.On:
+		return errors.New("--root-token-file requires --auth")
+	case a.InitialTokens != "" && (!a.On || a.RootTokenFile != ""):
+		return errors.New("--initial-tokens-dir requires --auth, and does not go with --root-token-file")
+	}
+	_, err := a.initialTokens()
+	return err
+}
+
+func (a Auth) initialTokens() ([]kv.TokenOrder, error) {
+	if a.InitialTokens == "" {
+		return nil, nil
+	}
+	orders, err := auth.ReadInitialTokens(a.InitialTokens)
+	if err != nil {
+		return nil, fmt.Errorf("--initial-tokens-dir: %w", err)
+	}
+	return orders, nil
+}
+
 // startAuth starts the parts that Config.Auth requires. The caller closes them.
 func (p *process) startAuth() (authentication, error) {
 	if !p.config.Auth.On {
 		return p.startWithoutAuth(), nil
 	}
 	n := p.node
+	initial, err := p.config.Auth.initialTokens()
+	if err != nil {
+		return authentication{}, err
+	}
 	s, err := auth.Start(auth.Options{
 		Self:        n.Identity().Node(),
 		DataDir:     p.config.DataDir,
 		Mesh:        n.mesh,
 		AuditLogs:   p.auditLogs,
 		RootToken:   auth.Delivery{File: p.config.Auth.RootTokenFile, Show: p.config.Auth.Show},
+		Initial:     initial,
 		Steady:      n.world.steady(),
 		Log:         n.log,
 		Meta:        n.machine,

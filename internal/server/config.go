@@ -52,6 +52,9 @@ type Auth struct {
 	// RootTokenFile is where the cluster's first token is written, if this node creates it. If
 	// empty, the token is shown.
 	RootTokenFile string
+	// InitialTokens is a directory with the tokens of a new cluster, in place of a root token that
+	// a node creates.
+	InitialTokens string
 	// Show shows the first token once to the operator who started the node. If it is nil, the
 	// token is only written to RootTokenFile.
 	Show func(token string) error
@@ -171,9 +174,7 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf("--split-points: %q: want ascending keys of 1 to %d bytes", point, kv.KeyBytesMax))
 		}
 	}
-	if c.Auth.RootTokenFile != "" && !c.Auth.On {
-		errs = append(errs, errors.New("--root-token-file requires --auth"))
-	}
+	errs = append(errs, c.Auth.validate())
 	if c.Memory < MemoryMin {
 		errs = append(errs, fmt.Errorf("--memory %d: want at least %d MiB", c.Memory, MemoryMin>>20))
 	}
