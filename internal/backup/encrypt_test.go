@@ -135,7 +135,9 @@ func TestAlteredEncryptedBackup(t *testing.T) {
 		"no encrypted index": func(f files) { delete(f, indexFile) },
 		"a gap":              func(f files) { delete(f, changesDir+"/"+first.name) },
 		"keys left out":      func(f files) { index(f, func(x *Index) { x.Files = nil }) },
-		"a lower format":     func(f files) { index(f, func(x *Index) { x.Format, x.EncryptedIndex, x.RecipientsID = formatRules, File{}, "" }) },
+		"a lower format": func(f files) {
+			index(f, func(x *Index) { x.Format, x.EncryptedIndex, x.RecipientsID = formatRules, File{}, "" })
+		},
 		"changes as keys": func(f files) {
 			f[keysFile] = f[changesDir+"/"+first.name]
 			index(f, func(x *Index) { x.Files[0].Sum = sumOf(f[keysFile]) })

@@ -1,9 +1,11 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -126,7 +128,8 @@ func (r *restorer) prepare(ctx context.Context, b *Backup) error {
 			if h, err = f.unpack(data, r.note); h.Format >= formatRules {
 				r.rules = h.Rules
 			}
-			if h.Format == formatEncrypted { // a follower without the private key cannot compare names
+			// A follower without the private key cannot compare the names of keyspaces with those of the base.
+			if h.Format == formatEncrypted && slices.EqualFunc(h.Keyspaces, r.saved, func(a, b Keyspace) bool { return bytes.Equal(a.Prefix, b.Prefix) }) {
 				r.saved = h.Keyspaces
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -25,6 +26,7 @@ type writer struct {
 	to       Recipients
 	id       string
 	progress *Progress
+	strays   atomic.Bool // a key does not fit the keyspaces
 
 	mu    sync.Mutex
 	index Index    // Files, Keys and Bytes guarded by mu
@@ -177,8 +179,8 @@ func (w *writer) read(ctx context.Context, work <-chan client.Range) error {
 			}
 			for i := range p.Items {
 				item := &p.Items[i]
-				if !belongs(item.Key, item.Revision, w.index.Keyspaces) { // a shard changes before the list does
-					return errKeyspacesChanged
+				if !belongs(item.Key, item.Revision, w.index.Keyspaces) {
+					w.strays.Store(true)
 				}
 				if err := out.add(lineOf(item), item); err != nil {
 					return err
@@ -239,6 +241,13 @@ func (w *writer) encryptIndex(ctx context.Context) error {
 func (w *writer) finish(ctx context.Context) error {
 	if err := checkCluster(ctx, w.client, w.index.Cluster); err != nil {
 		return err
+	}
+	// A shard changes before the list of keyspaces does. If the list has not followed, the keys are still
+	// worth a backup.
+	if w.strays.Load() {
+		if err := checkKeyspaces(ctx, w.client, w.index.Keyspaces); err != nil {
+			return err
+		}
 	}
 	if !w.to.none() {
 		if err := w.encryptIndex(ctx); err != nil {

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
+
 	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/internal/backup"
 	"github.com/quorate-db/quorate/internal/testing/sample"
@@ -31,6 +33,9 @@ func TestAnyStateIsRestored(t *testing.T) {
 	for i := range sample.Size(t, 1) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			u := newUser(t, rand.New(rand.NewPCG(seed, uint64(i))))
+			if u.IntN(2) == 0 {
+				u.encrypt()
+			}
 			u.follow()
 			var states []state
 			for round := range 4 {
@@ -57,7 +62,20 @@ func TestAnyStateIsRestored(t *testing.T) {
 // The quota is below the size, and the follower was away while the keyspace was created.
 func TestKeyspaceThatAFollowerMissed(t *testing.T) {
 	t.Parallel()
-	u := newUser(t, nil)
+	for _, encrypted := range []bool{false, true} {
+		t.Run(fmt.Sprint("encrypted=", encrypted), func(t *testing.T) {
+			t.Parallel()
+			u := newUser(t, nil)
+			if encrypted {
+				u.encrypt()
+			}
+			u.missKeyspace()
+		})
+	}
+}
+
+func (u *user) missKeyspace() {
+	t := u.t
 	u.follow()
 	u.mark()
 	u.follow()
@@ -84,6 +102,9 @@ type user struct {
 	target backup.Target
 	leases map[string][]int64 // by keyspace
 	last   kv.Version         // of the latest mark
+
+	recipients backup.Recipients
+	identities backup.Identities
 }
 
 func newUser(t *testing.T, r *rand.Rand) *user {
@@ -92,6 +113,14 @@ func newUser(t *testing.T, r *rand.Rand) *user {
 	u.target, err = backup.OpenTarget(t.TempDir(), os.Getenv)
 	u.must(nil, err)
 	return u
+}
+
+func (u *user) encrypt() {
+	key, err := age.GenerateX25519Identity()
+	u.must(key, err)
+	u.identities = backup.Identities{key}
+	u.recipients, err = backup.ParseRecipients(key.Recipient().String())
+	u.must(nil, err)
 }
 
 func (u *user) must(_ any, err error) {
@@ -215,14 +244,18 @@ func (u *user) stateOf(db *client.Client) (s state) {
 	return s
 }
 
-func (u *user) backUp() { u.must(backup.Write(u.t.Context(), u.db, u.target, &backup.Progress{})) }
+func (u *user) backUp() {
+	u.must(backup.WriteFor(u.t.Context(), u.db, u.target, u.recipients, &backup.Progress{}))
+}
 
 // follow runs a follower until the target has everything up to a new mark.
 func (u *user) follow() {
 	u.mark()
 	ctx, cancel := context.WithCancel(u.t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- backup.Follow(ctx, u.db, u.target, backup.Following{Log: func(string) {}}) }()
+	go func() {
+		ended <- backup.Follow(ctx, u.db, u.target, backup.Following{Recipients: u.recipients, Log: func(string) {}})
+	}()
 	defer func() {
 		cancel()
 		u.t.Log("following ended:", <-ended)
@@ -241,6 +274,7 @@ func (u *user) restore(want state, latest bool) {
 	ctx := u.t.Context()
 	b, err := backup.Open(ctx, u.target, want.version)
 	if err == nil {
+		u.must(nil, b.Unlock(ctx, u.identities))
 		err = b.Verify(ctx, &backup.Progress{})
 	}
 	if err != nil && !latest {
