@@ -169,25 +169,33 @@ func (c *Control) Rebalance(ctx context.Context, dryRun bool) ([]kv.PlannedStep,
 	return steps, operationFromProto(answer.Operation), nil
 }
 
-// Problems returns what is wrong, the worst first. If the meta shard has no leader, that is the
-// only problem returned.
+// Problems returns what is wrong, the worst first. Every node returns the meta leader's list.
+// Without a leader, it returns that problem and its own.
 func (c *Control) Problems(ctx context.Context) ([]kv.Problem, error) {
 	answer, err := c.admin(ctx, &metapb.ControlRequest{Method: methodProblems})
 	switch {
 	case ctx.Err() != nil:
 		return nil, err
 	case err != nil:
-		return []kv.Problem{c.noMetaLeader(err)}, nil
+		own := problemsFromProto(c.agent.ownReport().Problems)
+		for i := range own {
+			own[i].Node = c.agent.self
+		}
+		return append([]kv.Problem{c.noMetaLeader(err)}, own...), nil
 	}
-	out := make([]kv.Problem, 0, len(answer.Problems))
-	for _, p := range answer.Problems {
+	return c.withUpgradeProblem(ctx, problemsFromProto(answer.Problems)), nil
+}
+
+func problemsFromProto(problems []*metapb.Problem) []kv.Problem {
+	out := make([]kv.Problem, 0, len(problems))
+	for _, p := range problems {
 		out = append(out, kv.Problem{Code: p.Code, Severity: kv.Severity(p.Severity), Summary: p.Summary, Help: p.Help, Command: p.Command,
 			Node: kv.NodeID(p.Node), Shard: kv.ShardID(p.Shard), SinceMs: p.SinceMs})
 	}
-	return c.withUpgradeProblem(ctx, out), nil
+	return out
 }
 
-// noMetaLeader is the problem that hides all others.
+// noMetaLeader is the problem that hides those of other nodes.
 func (c *Control) noMetaLeader(err error) kv.Problem {
 	var at []string
 	if st, ok := c.agent.meta.Status(); ok {

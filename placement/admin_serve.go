@@ -2,6 +2,7 @@ package placement
 
 import (
 	"context"
+	"slices"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -17,7 +18,7 @@ func (c *Control) serve(ctx context.Context, req *metapb.ControlRequest) (*metap
 	}
 	switch req.Method {
 	case methodProblems:
-		return &metapb.ControlAnswer{Problems: plan.Problems(&in)}, nil
+		return &metapb.ControlAnswer{Problems: slices.Concat(*c.occupants.Load(), plan.Problems(&in))}, nil
 	case methodOperations:
 		return &metapb.ControlAnswer{Operations: plan.Operations(&in)}, nil
 	case methodTransfer:

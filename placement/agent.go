@@ -37,8 +37,8 @@ type agent struct {
 	control func(context.Context, *metapb.ControlRequest) (*metapb.ControlAnswer, error)
 	states  atomic.Pointer[[]ReplicaState] // as last reported
 
-	introductions introductions
-	once          *onceLog // of enter, then of speak
+	visitors
+	once *onceLog // of enter, then of speak
 	// registered reports whether the leader has recorded this node as it is now. It is false
 	// after each start, because the node may have a new address that the replayed state lacks.
 	// Owned by enter, then by speak.
@@ -47,6 +47,12 @@ type agent struct {
 	// yet hears nothing from the leader itself. Owned like registered.
 	hint  kv.NodeID
 	relay relay // of speak
+}
+
+// visitors are the nodes that have come to this one without being members of its cluster.
+type visitors struct {
+	introductions introductions
+	callers       callers
 }
 
 // follow keeps what this node hosts in step with the meta state: it learns
@@ -232,6 +238,9 @@ func (a *agent) reportOf(states []ReplicaState) *metapb.NodeReport {
 		for _, p := range condition.Problems {
 			out.Problems = append(out.Problems, replicaProblem(&p))
 		}
+	}
+	if p := a.callersProblem(); p != nil {
+		out.Problems = append(out.Problems, p)
 	}
 	for _, s := range states {
 		st := s.Status

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
+	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
 )
 
@@ -22,6 +24,8 @@ type Control struct {
 	tracker *tracker
 	workers *workers
 	views   views
+	// occupants has a problem for each other cluster at the address of a dead node; never nil.
+	occupants atomic.Pointer[[]*metapb.Problem]
 
 	joined chan struct{}
 	failed chan error
@@ -43,7 +47,7 @@ func New(o Options) (*Control, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	events := &eventLog{names: func(node kv.NodeID) string { return o.Machine.State().NodeName(uint64(node)) }, now: o.Now}
+	events := &eventLog{state: o.Machine.State, now: o.Now}
 	hooks := o.Hooks
 	hooks.onLiveness, hooks.onLead = events.liveness, events.lead
 	tracker, workers := newTracker(hooks), newWorkers()
@@ -61,6 +65,7 @@ func New(o Options) (*Control, error) {
 		agent: a, loop: l, tracker: tracker, workers: workers, views: views{agent: a, turn: make(chan struct{}, 1), started: time.Now()},
 		joined: make(chan struct{}), failed: make(chan error, 1),
 	}
+	c.occupants.Store(new([]*metapb.Problem))
 	a.control = c.serve
 	return c, nil
 }
@@ -107,6 +112,7 @@ func (c *Control) run(ctx context.Context) {
 	c.wg.Go(func() { c.loop.run(ctx) })
 	c.wg.Go(func() { c.agent.follow(ctx) })
 	c.wg.Go(func() { c.agent.tidy(ctx) })
+	c.wg.Go(func() { c.watchOccupants(ctx) })
 	c.wg.Go(func() { c.agent.leaveFirstLevel(ctx) })
 	c.fail(ctx, c.agent.speak(ctx))
 }

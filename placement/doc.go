@@ -32,7 +32,7 @@
 //
 // P5. Only one node founds a cluster: the owner of the first join address, once as many nodes as
 // expected have introduced themselves, all without data and all with the same first address and
-// number of nodes.
+// number of nodes. A node whose address a cluster has dialled for one of its members founds none.
 //
 // P6. Founding writes the replica record of the meta shard, then FoundCluster in its log, then the
 // cluster id in the node's identity. Joining registers the node with the leader, then writes the

@@ -70,7 +70,7 @@ func (a *agent) enterOnce(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	if alone {
-		return a.found(ctx)
+		return a.foundUnlessCalled(ctx)
 	}
 	seen := a.probe(ctx)
 	other, err := seen.cluster()
@@ -83,7 +83,7 @@ func (a *agent) enterOnce(ctx context.Context) (done bool, err error) {
 	if err := a.mayFound(seen); err != nil {
 		return false, err
 	}
-	return a.found(ctx)
+	return a.foundUnlessCalled(ctx)
 }
 
 func (a *agent) metaServer() kv.ServerID {

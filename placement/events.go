@@ -2,6 +2,7 @@ package placement
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,7 +20,7 @@ const (
 // eventLog gathers the events that the meta leader observes until they are written to the meta
 // shard.
 type eventLog struct {
-	names func(kv.NodeID) string
+	state func() *meta.State
 	now   func() time.Time
 
 	mu      sync.Mutex
@@ -37,19 +38,50 @@ func (e *eventLog) add(at time.Time, kind string, node kv.NodeID, shard kv.Shard
 	}
 }
 
-// liveness is the tracker's hook.
+// latest returns the newest event that matches, written or not, nil if none is kept.
+func (e *eventLog) latest(matches func(*metapb.Event) bool) *metapb.Event {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, events := range [][]*metapb.Event{e.pending, e.state().Events()} {
+		for _, event := range slices.Backward(events) {
+			if matches(event) {
+				return event
+			}
+		}
+	}
+	return nil
+}
+
+// liveness is the tracker's hook. A new meta leader has heard of no node yet, and its predecessor may be
+// the one that died. So its first verdict on a node is compared with the events.
 func (e *eventLog) liveness(node kv.NodeID, was, now plan.Liveness) {
-	switch {
+	if was == plan.Unheard {
+		was = plan.Alive
+		last := e.latest(func(event *metapb.Event) bool {
+			return event.Node == uint64(node) && (event.Kind == meta.EventNodeDead || event.Kind == meta.EventNodeBack)
+		})
+		if last.GetKind() == meta.EventNodeDead {
+			was = plan.Dead
+		}
+	}
+	switch name := e.state().NodeName(uint64(node)); {
 	case was == plan.Alive && now == plan.Dead:
-		e.add(e.now(), meta.EventNodeDead, node, 0, "node "+e.names(node)+" has stopped reporting")
+		e.add(e.now(), meta.EventNodeDead, node, 0, "node "+name+" has stopped reporting")
 	case was == plan.Dead && now == plan.Alive:
-		e.add(e.now(), meta.EventNodeBack, node, 0, "node "+e.names(node)+" reports again")
+		e.add(e.now(), meta.EventNodeBack, node, 0, "node "+name+" reports again")
 	}
 }
 
-// lead is the tracker's hook.
-func (e *eventLog) lead(shard kv.ShardID, node kv.NodeID, term uint64) {
-	e.add(e.now(), meta.EventLeader, node, shard, fmt.Sprintf("node %s leads shard %s in term %d", e.names(node), shard, term))
+// lead is the tracker's hook. The first reports to a new meta leader mostly describe old elections. One
+// of them is news if the events name another leader.
+func (e *eventLog) lead(shard kv.ShardID, node kv.NodeID, term uint64, early bool) {
+	if early {
+		last := e.latest(func(event *metapb.Event) bool { return event.Kind == meta.EventLeader && event.Shard == uint64(shard) })
+		if last == nil || last.Node == uint64(node) {
+			return
+		}
+	}
+	e.add(e.now(), meta.EventLeader, node, shard, fmt.Sprintf("node %s leads shard %s in term %d", e.state().NodeName(uint64(node)), shard, term))
 }
 
 // step returns the step that writes the pending events, if it is time for that.

@@ -108,9 +108,8 @@ func (t *tracker) takeLeadLocked(node kv.NodeID, r *metapb.ReplicaReport, now ti
 	case r.LeaderReady && (!ok || r.Term > known.Term):
 		known = plan.Lead{Node: node, Term: r.Term, Since: now, FrozenSince: frozenSince(known.FrozenSince, r, now)}
 		t.leads[shard] = known
-		// The first reports to a new meta leader describe old events.
-		if t.hooks.onLead != nil && now.Sub(t.since) >= plan.DeadAfter {
-			t.hooks.onLead(shard, node, r.Term)
+		if t.hooks.onLead != nil {
+			t.hooks.onLead(shard, node, r.Term, now.Sub(t.since) < plan.DeadAfter)
 		}
 	case r.LeaderReady && known.Node == node && known.FrozenSince.IsZero() != (r.FrozenIndex == 0):
 		known.FrozenSince = frozenSince(known.FrozenSince, r, now)

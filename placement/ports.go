@@ -170,7 +170,7 @@ type Self struct {
 
 // Condition is what is wrong with a node as a whole.
 type Condition struct {
-	// Problems have summaries that continue "node NAME: ".
+	// Problems have summaries that continue "node NAME: ", or name the node themselves.
 	Problems []kv.Problem
 	// Restarting is for how long the node has failed soon after each start, zero if it has not.
 	Restarting time.Duration
@@ -186,7 +186,7 @@ type Hooks struct {
 	// The same, and new leaders of shards, for the log of events; both are called
 	// while the tracker is locked.
 	onLiveness func(node kv.NodeID, was, now plan.Liveness)
-	onLead     func(shard kv.ShardID, node kv.NodeID, term uint64)
+	onLead     func(shard kv.ShardID, node kv.NodeID, term uint64, early bool)
 }
 
 // Options is all that a Control needs. Every field without a remark is required.

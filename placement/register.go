@@ -46,7 +46,7 @@ func (a *agent) register(ctx context.Context, cluster string) (*metapb.JoinAnswe
 	}
 	tried := map[string]bool{a.opts.Self.PeerAddress: true}
 	var reasons []string
-	queue := a.joinAddresses()
+	queue := a.joinAddresses(cluster)
 	for len(queue) > 0 && ctx.Err() == nil {
 		address := queue[0]
 		queue = queue[1:]
@@ -121,7 +121,7 @@ func (a *agent) isStranger(ctx context.Context, address string) bool {
 }
 
 // joinAddresses returns the addresses to register at, the likeliest first.
-func (a *agent) joinAddresses() []string {
+func (a *agent) joinAddresses(cluster string) []string {
 	state := a.machine.State()
 	var out []string
 	if leader := state.Node(a.meta.Leader()); leader != nil {
@@ -130,6 +130,9 @@ func (a *agent) joinAddresses() []string {
 	out = append(out, a.opts.Join...)
 	for _, n := range state.Members() {
 		out = append(out, n.PeerAddress)
+	}
+	if calling, addresses, _ := a.callers.get(); calling == cluster {
+		out = append(out, addresses...)
 	}
 	return out
 }

@@ -3,11 +3,13 @@ package placement
 import (
 	"cmp"
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
@@ -207,15 +209,15 @@ func nodeState(s metapb.NodeState) kv.NodeState {
 func (c *Control) Shards(ctx context.Context) []kv.ShardInfo {
 	p := c.views.picture(ctx)
 	var out []kv.ShardInfo
-	for _, h := range p.state.Shards() {
-		shard := kv.ShardID(h.Current.Shard)
+	for _, d := range partition(p.state) {
+		shard := kv.ShardID(d.Shard)
 		lead := p.leaders[shard]
 		info := kv.ShardInfo{
-			Descriptor: h.Current, Leader: p.leaderOf[shard], Term: lead.GetTerm(), Bytes: lead.GetBytes(), Keys: lead.GetKeys(),
+			Descriptor: d, Leader: p.leaderOf[shard], Term: lead.GetTerm(), Bytes: lead.GetBytes(), Keys: lead.GetKeys(),
 			Writes: lead.GetWrites(), Change: plan.ShardChange(p.state, shard),
 		}
 		info.Change.Progress = progress(p.replicas[shard][info.Change.To], lead)
-		for _, r := range h.Current.Replicas {
+		for _, r := range d.Replicas {
 			id := kv.ServerID{Node: kv.NodeID(r.Node), Shard: shard, Incarnation: r.Incarnation}
 			replica := kv.ReplicaInfo{ID: id}
 			if got := p.replicas[shard][id.Node]; got.GetIncarnation() == id.Incarnation {
@@ -226,9 +228,23 @@ func (c *Control) Shards(ctx context.Context) []kv.ShardInfo {
 		}
 		out = append(out, info)
 	}
-	slices.SortStableFunc(out, func(a, b kv.ShardInfo) int {
-		return cmp.Compare(string(a.Descriptor.Start), string(b.Descriptor.Start))
-	})
+	return out
+}
+
+// partition returns one descriptor for each shard that owns keys, in their order, so that every key is in
+// exactly one. The two halves of a split report separately. Until both have, the recorded ranges overlap
+// or leave a gap, which the shard to its left is given here.
+func partition(state *meta.State) []*kvpb.ShardDescriptor {
+	var out []*kvpb.ShardDescriptor
+	listed := map[uint64]bool{}
+	for _, d := range meta.NewShardMap(state).Range(nil, nil) {
+		if !listed[d.Shard] {
+			listed[d.Shard], out = true, append(out, d)
+			continue
+		}
+		left := proto.CloneOf(out[len(out)-1])
+		left.End, out[len(out)-1] = d.End, left
+	}
 	return out
 }
 

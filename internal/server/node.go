@@ -46,6 +46,8 @@ type World struct {
 	Monotonic func() time.Time
 	Logger    *slog.Logger
 	Hooks     Hooks
+	// Problems, if not nil, returns more problems for the node's reports.
+	Problems func(*Node) []kv.Problem
 	// Timing holds settings that Config.Timing does not have; zero fields take the defaults.
 	Timing raftnode.Timing
 	// BeforeLogWrite, if not nil, is called before each write to the shared Raft log. A

@@ -99,6 +99,15 @@ func (n *Node) diskUsed() (used, free int64) {
 	return d.UsedBytes, d.FreeBytes
 }
 
+// condition returns what the node reports of itself.
+func (n *Node) condition() placement.Condition {
+	c := n.care.condition()
+	if n.world.Problems != nil {
+		c.Problems = append(c.Problems, n.world.Problems(n)...)
+	}
+	return c
+}
+
 func (n *Node) controlOptions() placement.Options {
 	c := n.config
 	points := make([][]byte, 0, len(c.Initial.SplitPoints))
@@ -129,7 +138,7 @@ func (n *Node) controlOptions() placement.Options {
 		Config:         c.Cluster,
 		LearnAddresses: n.book.learn,
 		LearnLevel:     n.learnLevel,
-		Condition:      n.care.condition,
+		Condition:      n.condition,
 		Disk:           n.diskUsed,
 		Ailments:       n.ailments,
 		DiskUse:        n.diskUse,

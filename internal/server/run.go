@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -25,11 +26,12 @@ import (
 
 // Run runs a node with its listeners until ctx ends, then shuts it down cleanly. It returns an
 // error if something fails that the process must not survive. After a stop because of a full
-// disk, it restarts the node when there is space; after one for a damaged database, at once.
+// disk, it restarts the node when there is space; after one for a damaged database or a second
+// cluster, at once.
 func Run(ctx context.Context, config Config, log *slog.Logger) error {
 	for {
 		err := runOnce(ctx, config, log)
-		if ctx.Err() == nil && errors.Is(err, errRebuild) {
+		if ctx.Err() == nil && (errors.Is(err, errRebuild) || errors.Is(err, errSecondCluster)) {
 			continue
 		}
 		if ctx.Err() != nil || !isFull(err) {
@@ -59,11 +61,18 @@ func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
 		Now:    time.Now,
 		Logger: log,
 		Hooks:  p.hooks(),
+
+		Problems: p.problems,
 	})
 	if err != nil {
 		return errors.Join(err, ignoreClosed(peers.Close()))
 	}
 	p.node = node
+	p.shut.Store(true)
+	p.opened.Store(node)
+	if serve, err := p.awaitOneCluster(ctx); !serve {
+		return errors.Join(err, p.closeNode(context.WithoutCancel(ctx)))
+	}
 	return p.serve(ctx)
 }
 
@@ -81,6 +90,8 @@ type process struct {
 	webHosts []string // names and addresses in the cluster's certificate for clients
 
 	node        *Node
+	opened      atomic.Pointer[Node] // node, for hooks that may run before it is set
+	shut        atomic.Bool          // the node does not serve clients, or is about to stop
 	etcdMetrics *etcdapi.NodeMetrics
 	stopEtcd    func(context.Context)
 	auditLogs   *auth.AuditLogs
@@ -126,6 +137,7 @@ func (p *process) listenHTTP(ctx context.Context) (net.Listener, error) {
 func (p *process) mesh(l net.Listener) func(*Identity, func(kv.NodeID) (string, bool), func(map[kv.NodeID]string)) (Mesh, error) {
 	return func(id *Identity, lookup func(kv.NodeID) (string, bool), learn func(map[kv.NodeID]string)) (Mesh, error) {
 		hooks := p.hooks().Peer
+		hooks.Misdialled = p.misdialled
 		next := hooks.Peer
 		hooks.Peer = func(info peer.PeerInfo) {
 			learn(map[kv.NodeID]string{info.ID: info.Advertise})
@@ -178,7 +190,7 @@ func (p *process) serve(ctx context.Context) error {
 	}
 	probes := health{p.node, authn.tokens}
 	edge := httpd.New(httpd.Options{
-		Admin:   admin{p.node.Control(), p.node, p.validities},
+		Admin:   admin{p.node.Control(), p.node},
 		Gateway: gate,
 		Tokens:  p.node.Control(),
 		Audit:   authn.logs,

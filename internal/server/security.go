@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -179,22 +180,20 @@ func (c peerConn) Standing() peer.Standing {
 	}
 }
 
-// admin is the control plane together with this node's own problems.
+// admin is the control plane together with the checks of a node's data.
 type admin struct {
 	*placement.Control
-	node       *Node
-	validities func() []pki.Validity // of its certificate files
+	node *Node
 }
 
-// Problems adds the problems that only this node knows: open ports, expiring certificates, and watches
+// watchProblemsMax bounds the shards that a node names in every report as holding up its watches.
+const watchProblemsMax = 8
+
+// problems returns what only the process knows of a node: open ports, expiring certificates, and watches
 // that wait.
-func (a admin) Problems(ctx context.Context) ([]kv.Problem, error) {
-	problems, err := a.Control.Problems(ctx)
-	if err != nil {
-		return nil, err
-	}
-	self, name := a.node.identity.Node(), a.node.name()
-	problems = append(problems, a.node.config.exposure().problems(self, name)...)
-	problems = append(problems, watchProblems(self, name, a.node.router.WatchesBlocked(), time.Now())...)
-	return append(problems, expiryProblems(self, name, a.validities(), time.Now())...), nil
+func (p *process) problems(n *Node) []kv.Problem {
+	self, name, now := n.identity.Node(), n.name(), time.Now()
+	watches := watchProblems(self, name, n.router.WatchesBlocked(), now)
+	return slices.Concat(p.config.exposure().problems(self, name), watches[:min(len(watches), watchProblemsMax)],
+		expiryProblems(self, name, p.validities(), now))
 }

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -18,7 +19,9 @@ func (f *findings) selfReported() {
 		}
 		for _, reported := range f.in.Health[kv.NodeID(n.node.Id)].Report.GetProblems() {
 			p := proto.CloneOf(reported)
-			p.Node, p.Summary = n.node.Id, "node "+n.node.Name+": "+p.Summary
+			if p.Node = n.node.Id; !strings.Contains(p.Summary, "node "+n.node.Name) {
+				p.Summary = "node " + n.node.Name + ": " + p.Summary
+			}
 			f.add(kv.Severity(p.Severity), p)
 		}
 	}

@@ -188,6 +188,9 @@ func (t *TCP) greetBack(conn net.Conn) (*wire, *greeting, uint16, error) {
 	if no == nil {
 		no = t.judgeMember(hello, hello.byAddress)
 	}
+	if hook := t.opts.Hooks.Misdialled; hook != nil && no != nil && no.reason == refuseNode && hello.cluster != "" && hello.cluster != cluster {
+		hook(infoOf(hello, true))
+	}
 	answer := t.greeting(greetWelcome, cluster)
 	answer.expected = hello.self
 	answer.class = hello.class

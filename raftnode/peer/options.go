@@ -76,6 +76,8 @@ type Limits struct {
 type Hooks struct {
 	// Peer: a handshake with a member of this cluster succeeded.
 	Peer func(PeerInfo)
+	// Misdialled: a member of a cluster to which this node does not belong has expected another node here.
+	Misdialled func(PeerInfo)
 	// Sent: a flush wrote so many frames and bytes to a connection of the class. The connection may be
 	// locked, so Stats must not be called.
 	Sent func(c Class, frames, bytes int)
