@@ -210,7 +210,7 @@ func (c *Client) answered(st *call, ep *endpoint, resp *response, e *Error, now 
 	default:
 		ep.works()
 	}
-	st.refused = 0
+	st.refused, st.unknown = 0, st.unknown || resp.resent
 	st.failed(ep, e)
 	switch {
 	case st.attempts >= st.attemptsMax || !e.Retryable:

@@ -87,6 +87,7 @@ type response struct {
 	revision    int64
 	lease       int64
 	replayed    bool
+	resent      bool // the write was sent before on another connection, and may have been applied
 	retryAfter  time.Duration
 }
 

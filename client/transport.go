@@ -66,23 +66,25 @@ func (t *transport) closeIdle() {
 func (t *transport) roundTrip(ctx context.Context, ep *endpoint, req *request, at schedule) (response, error) {
 	ctx, cancel := context.WithDeadline(ctx, at.deadline)
 	defer cancel()
-	// net/http repeats a request by itself if an idle connection breaks. If it then cannot
-	// connect, it returns that error, although the request was sent before.
-	var connected atomic.Bool
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
+	// net/http repeats a request by itself if a reused connection breaks. It then returns the result
+	// of the repetition, such as a refusal or a failure to connect, although the request was sent before.
+	var connections atomic.Int32
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connections.Add(1) }})
 	rt := t.rt
 	if ep.own != nil {
 		rt = ep.own
 	}
 	answer, err := rt.RoundTrip(t.build(ctx, ep, req, at.server))
 	if err != nil {
-		if t.own != nil && ctx.Err() != nil && !neverSent(err) && !connected.Load() {
+		if t.own != nil && ctx.Err() != nil && !neverSent(err) && connections.Load() == 0 {
 			err = &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()} // net/http gave up waiting for it
 		}
-		return response{}, &transportError{err: plain(err), unsent: neverSent(err) && !connected.Load()}
+		return response{}, &transportError{err: plain(err), unsent: neverSent(err) && connections.Load() == 0}
 	}
 	defer answer.Body.Close()
 	resp := responseFrom(answer)
+	// Without an idempotency key, net/http repeats only a write of which it has sent nothing.
+	resp.resent = req.idempotencyKey != "" && connections.Load() > 1
 	if resp.body, err = readBody(answer, t.bodyMax); err != nil {
 		if errors.Is(err, errBodyTooLarge) {
 			return response{}, &transportError{err: err, tooLarge: true}
