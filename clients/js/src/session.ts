@@ -29,6 +29,9 @@ export interface Answer {
 /** After these, the node may be cut off from the others. */
 const nodeFailures = ["draining", "unavailable", "timeout", "outcome_unknown"];
 
+/** Browsers repeat a request when a reused connection breaks, so a 503 may follow an attempt that was applied. */
+const fetchRepeats = !("process" in globalThis);
+
 /** What a client shares with its locks and leases: it sends requests until they succeed or fail for good. */
 export class Session {
   constructor(readonly endpoints: Endpoints, private readonly token: Token, readonly timeout: number) {}
@@ -52,7 +55,7 @@ export class Session {
       if (!(result instanceof QuorateError)) return result;
       error = result;
       again = error.retryable;
-      unknown ||= error instanceof OutcomeUnknown;
+      unknown ||= error instanceof OutcomeUnknown || (fetchRepeats && request.writes === true && error.retryable);
       const took = performance.now() - began;
       deadline += Math.min(took, wait);
       if (!signal?.aborted && (!error.status || nodeFailures.includes(error.code))) {

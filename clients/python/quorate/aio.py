@@ -19,7 +19,7 @@ import types
 from typing import Any, AsyncIterator, Callable, Coroutine, Dict, Generator, List, Optional
 
 import quorate
-from quorate import ConditionFailed, Error, FenceLost, NotFound
+from quorate import ConditionFailed, Conflict, Error, FenceLost, NotFound
 
 try:
     import aiohttp
@@ -85,13 +85,13 @@ class _Transport:
 
     def session(self, unlimited: bool) -> aiohttp.ClientSession:
         """Waits and renewals have their own connections, so that they and other requests do not block each other."""
-        async def mark_sent(session: Any, context: Any, params: Any) -> None:
-            context.trace_request_ctx.sent = True
+        async def count_sent(session: Any, context: Any, params: Any) -> None:
+            context.trace_request_ctx.sent += 1
 
         if unlimited not in self.sessions:
             # The kind of exception does not show whether a request was sent: aiohttp may repeat one by itself.
             trace: Any = aiohttp.TraceConfig()
-            trace.on_request_headers_sent.append(mark_sent)
+            trace.on_request_headers_sent.append(count_sent)
             self.sessions[unlimited] = aiohttp.ClientSession(
                 connector=aiohttp.TCPConnector(ssl=self.tls, limit=0, limit_per_host=0 if unlimited else _CONNECTIONS),
                 cookie_jar=aiohttp.DummyCookieJar(), skip_auto_headers=["Accept-Encoding", "Content-Type"],
@@ -99,7 +99,7 @@ class _Transport:
         return self.sessions[unlimited]
 
     async def send(self, attempt: Any, urgent: bool) -> Any:
-        progress: Any = types.SimpleNamespace(sent=False)
+        progress: Any = types.SimpleNamespace(sent=0)
         timeout = aiohttp.ClientTimeout(total=None if attempt.state else attempt.timeout, sock_read=attempt.timeout,
                                         sock_connect=min(attempt.timeout, 1))
         headers = {name: text.decode() if isinstance(text, bytes) else text for name, text in attempt.headers.items()}
@@ -115,7 +115,12 @@ class _Transport:
                     data = await answer.read()
         except (aiohttp.ClientError, asyncio.TimeoutError, OSError, http.client.HTTPException) as e:
             raise _core._broken(attempt, progress.sent, e) from e
-        return _core._answer(attempt, answer.status, answer.headers, data)
+        try:
+            return _core._answer(attempt, answer.status, answer.headers, data)
+        except Error as e:
+            if progress.sent > 1 and attempt.method != "GET" and not isinstance(e, Conflict):
+                raise _core._broken(attempt, True, e) from e  # a refusal of the repetition settles nothing
+            raise
 
     async def close(self) -> None:
         await _cancel(*self.keepers)
