@@ -10,8 +10,14 @@ import (
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
-// blockKeys is how many keys, deleted ones too, a block has when it is counted.
-const blockKeys = 64
+const (
+	// blockKeys is how many keys, deleted ones too, a block has when it is counted. One that outgrows
+	// blockKeysMax is counted again.
+	blockKeys    = 64
+	blockKeysMax = 4 * blockKeys
+	// changeCostBytes is how many bytes of records take as long to walk as an entry of the change index.
+	changeCostBytes = 128
+)
 
 // keyCounts is what a replica of a keyspace remembers of the ranges that it has counted. etcd's clients get
 // the number of all remaining keys with each page of a list, so walking them would take quadratic time.
@@ -20,6 +26,7 @@ type keyCounts struct {
 	generation uint64
 	at         kv.Version
 	blocks     []block // ascending and disjoint
+	pruned     int     // how many were left when the empty ones were last removed
 }
 
 // block is a range, and how many keys it has.
@@ -47,12 +54,14 @@ func (c *keyCounts) within(s kv.Span) []block {
 
 // with returns the counts with more blocks, which replace those that they overlap.
 func (c *keyCounts) with(fresh []block) *keyCounts {
-	added := &keyCounts{generation: c.generation, at: c.at, blocks: fresh}
+	added, prune := &keyCounts{c.generation, c.at, fresh, c.pruned}, len(c.blocks) > 2*c.pruned
 	blocks := slices.DeleteFunc(slices.Clone(c.blocks), func(b block) bool {
 		i := added.from(b.Start)
-		return i < len(fresh) && fresh[i].Overlaps(b.Span)
+		return i < len(fresh) && fresh[i].Overlaps(b.Span) || prune && b.keys == 0
 	})
-	added.blocks = append(blocks, fresh...)
+	if added.blocks = append(blocks, fresh...); prune || len(c.blocks) == 0 {
+		added.pruned = len(added.blocks)
+	}
 	slices.SortFunc(added.blocks, func(a, b block) int { return bytes.Compare(a.Start, b.Start) })
 	return added
 }
@@ -72,7 +81,8 @@ func (v view) countsAt(c *keyCounts, at kv.Version) (_ *keyCounts, err error) {
 		return nil, err
 	}
 	defer func() { err = closeWith(m, err) }()
-	moved, copied, left := &keyCounts{c.generation, at, c.blocks}, false, blockKeys*len(c.blocks)
+	moved, copied, left := &keyCounts{c.generation, at, c.blocks, c.pruned}, false, int64(blockKeys*len(c.blocks))
+	left *= 1 + v.ks.liveBytes/max(v.counters.keys, 1)/changeCostBytes
 	for ok := m.First(); ok; ok = m.Next() {
 		if left--; left < 0 {
 			return none, nil
@@ -99,6 +109,9 @@ func (v view) countsAt(c *keyCounts, at kv.Version) (_ *keyCounts, err error) {
 				moved.blocks[i].keys++
 			}
 		}
+	}
+	if copied {
+		moved.blocks = slices.DeleteFunc(moved.blocks, func(b block) bool { return b.keys > blockKeysMax })
 	}
 	return moved, m.Error()
 }

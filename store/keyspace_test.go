@@ -497,6 +497,13 @@ func TestCountsAgreeWithScans(t *testing.T) {
 			ops = append(ops, put(key(), "v"), put(key(), "w"), del(key()))
 		}
 		s.do(0, ops[:1+rng.IntN(len(ops))]...)
+		if crowded := key(); round%25 == 10 { // one block outgrows its size, and others become empty
+			ops = []*kvpb.Op{{Kind: kvpb.OpKind_OP_DELETE_RANGE, Key: []byte(key()), EndKey: []byte("k0")}}
+			for i := range blockKeysMax {
+				ops = append(ops, put(fmt.Sprint(crowded, "/", i), "v"))
+			}
+			s.do(0, ops...)
+		}
 		if s.pass(time.Second); round%20 == 0 {
 			s.sweepAll(SweepPolicy{History: time.Duration(1+rng.IntN(20)) * time.Second})
 		}
@@ -504,7 +511,7 @@ func TestCountsAgreeWithScans(t *testing.T) {
 			has := s.status()
 			at := max(1, has.CompactedRevision, has.Revision-rng.Int64N(2)*rng.Int64N(30))
 			start, end := []byte(key()), []byte([]string{key(), "k0"}[rng.IntN(2)])
-			want := s.read(&kvpb.ReadRequest{AtRevision: at, Scan: &kvpb.Scan{Start: start, End: end, Limit: 1000, KeysOnly: true}}).Items
+			want := s.read(&kvpb.ReadRequest{AtRevision: at, Scan: &kvpb.Scan{Start: start, End: end, Limit: kv.ScanItemsMax, KeysOnly: true}}).Items
 			remembered += len(s.r.counted.Load().within(kv.Span{Start: start, End: end}))
 			if got := s.read(&kvpb.ReadRequest{AtRevision: at, Count: &kvpb.Count{Start: start, End: end}}).Count; got != int64(len(want)) {
 				t.Fatalf("round %d: [%s, %s) at revision %d of %d: counted %d, want %d", round, start, end, at, has.Revision, got, len(want))

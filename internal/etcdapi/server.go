@@ -144,6 +144,7 @@ func (s *Server) Serve(l net.Listener) {
 	servers.Go(func() { _ = s.http.Serve(toHTTP) })
 	servers.Go(s.followLeader)
 	servers.Go(s.catchUp)
+	servers.Go(s.keepCounts)
 	s.accept(l, toGRPC, toHTTP)
 	servers.Wait()
 }

@@ -81,7 +81,7 @@ func (s *sweeper) revoke(ctx context.Context, r *raftnode.Replica, c *kvpb.Comma
 // that stand, because a write that one of the keys fences may still commit. But fenced writes that follow
 // each other closely would keep the lease alive for ever. A new leader finds that out again.
 type revocations struct {
-	any atomic.Bool // waiting is not empty
+	until atomic.Pointer[time.Time] // of the latest one
 
 	mu      sync.Mutex
 	waiting map[leaseOf]revocation
@@ -99,11 +99,17 @@ type revocation struct {
 	until time.Time
 }
 
+// any reports whether a revocation may be waiting. It is cheap.
+func (w *revocations) any() bool {
+	until := w.until.Load()
+	return until != nil && time.Now().Before(*until)
+}
+
 // propose is r.ProposeCommand, but refuses locks that would be in the way of a revocation.
 func (w *revocations) propose(ctx context.Context, r *raftnode.Replica, command kv.EntryCommand, after kv.Version) ([]byte, error) {
 	var c kvpb.Command
 	shard := r.ID().Shard
-	if w.any.Load() && firstField(command.Data) == uint64(kvpb.CommandKind_COMMAND_LOCK) && proto.Unmarshal(command.Data, &c) == nil {
+	if w.any() && firstField(command.Data) == uint64(kvpb.CommandKind_COMMAND_LOCK) && proto.Unmarshal(command.Data, &c) == nil {
 		if lock := w.before(shard, c.Attempt, time.Now()); lock != nil {
 			return proto.Marshal(&kvpb.Result{Status: kvpb.Status_STATUS_LOCKED, Detail: "the lease of a key is being revoked", Attempt: lock})
 		}
@@ -111,8 +117,11 @@ func (w *revocations) propose(ctx context.Context, r *raftnode.Replica, command 
 	answer, err := r.ProposeCommand(ctx, command, after)
 	locked := firstField(answer) == uint64(kvpb.Status_STATUS_LOCKED)
 	var result kvpb.Result
-	if err != nil || command.Format < kv.EntryFormat3 || !locked && !w.any.Load() || proto.Unmarshal(command.Data, &c) != nil || proto.Unmarshal(answer, &result) != nil {
+	if err != nil || command.Format < kv.EntryFormat3 || !locked && !w.any() {
 		return answer, err
+	}
+	if proto.Unmarshal(command.Data, &c) != nil || proto.Unmarshal(answer, &result) != nil {
+		return answer, nil
 	}
 	for _, txn := range c.Txns {
 		if len(txn.Then) == 0 || txn.Then[0].Kind != kvpb.OpKind_OP_REVOKE {
@@ -148,8 +157,9 @@ func (w *revocations) note(lease leaseOf, met revocation) {
 	}
 	if w.waiting[lease] = met; met.lock == nil {
 		delete(w.waiting, lease)
+	} else {
+		w.until.Store(&met.until)
 	}
-	w.any.Store(len(w.waiting) > 0)
 }
 
 // before returns the lock for which a revocation waits that goes before an attempt, nil if none does. The
@@ -158,7 +168,6 @@ func (w *revocations) before(shard kv.ShardID, attempt *kvpb.Attempt, now time.T
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.DeleteFunc(w.waiting, func(_ leaseOf, r revocation) bool { return now.After(r.until) })
-	w.any.Store(len(w.waiting) > 0)
 	for lease, r := range w.waiting {
 		if lease.shard == shard && !proto.Equal(r.lock.Id, attempt.GetId()) && slices.ContainsFunc(attempt.GetKeys(), func(k *kvpb.LockedKey) bool {
 			i, found := slices.BinarySearchFunc(r.keys, k.Key, bytes.Compare)
