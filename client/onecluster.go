@@ -39,7 +39,7 @@ type clusterGuard struct {
 // clusterVerdict is immutable.
 type clusterVerdict struct {
 	cluster   string // the client's; "" = not known
-	unasked   bool   // there are several endpoints, and the first survey has not ended
+	unasked   bool   // there are several endpoints, and none has responded to a survey
 	conflict  string // why no request may be sent; "" = none
 	retryable bool   // the conflict may end without an operator's help
 }
@@ -130,7 +130,7 @@ func (c *Client) survey() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	v := *g.verdict.Load()
-	v.unasked = false
+	v.unasked = v.unasked && enough == nil
 	g.verdict.Store(&v)
 	close(g.surveying)
 	g.surveying, g.surveyed = nil, time.Now()

@@ -163,3 +163,15 @@ func TestAnEndpointThatHangsDelaysOnlyTheFirstCall(t *testing.T) {
 		}
 	})
 }
+
+func TestAClientThatStartsBeforeItsEndpointsAsksAgain(t *testing.T) {
+	withClusters(t, []string{"", ""}, func(t *testing.T, c *Client, f *clusters) {
+		put(t, c)
+		f.set("a", "one", "b", "two")
+		time.Sleep(surveyApart)
+		if _, e := put(t, c); e == nil || e.Code != kv.CodeWrongCluster {
+			t.Errorf("%v", e)
+		}
+		f.wantServed(t, "none")
+	})
+}
