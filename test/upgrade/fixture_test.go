@@ -274,7 +274,8 @@ func (c *reopened) checkBackup(t *testing.T) {
 	must(t, err)
 	b, err := backup.Open(t.Context(), target, 0)
 	must(t, err)
-	empty := &reopened{dir: t.TempDir(), Fixture: Fixture{Stopped: c.Stopped, Peers: c.Peers}}
+	// Under a clock that is minutes behind the real one, every split would be given up as overdue.
+	empty := &reopened{dir: t.TempDir(), Fixture: Fixture{Stopped: time.Now(), Peers: c.Peers}}
 	empty.start(t)
 	_, err = b.Restore(t.Context(), empty.client, backup.Order{}, &backup.Progress{})
 	must(t, err)
