@@ -31,6 +31,7 @@ var patches = []patch{
 
 	{"runtime/proc.go", "func runqput(pp *p, gp *g, next bool) {\n", "&\tif replayReady(gp) { return }\n"},
 	{"runtime/proc.go", "if preempted && sched.gcwaiting.Load() {", "if gp.bubble != nil { replayYield(gp, preempted) } else &"},
+	{"runtime/proc.go", "func goschedguarded() {\n", "&\tif getg().bubble != nil { return }\n"}, // preemption while a large object is cleared
 	{"runtime/proc.go", "\t// Poll network.\n", "\tif gp := replay.queue.pop(); gp != nil { return gp, false, false }\n&"},
 	{"runtime/proc.go", "\t\t// Drop allpLock so we can take sched.lock.\n", "\t\tif replay.running.Load() { continue }\n&"},
 	{"runtime/sema.go", "func internal_sync_nanotime() int64 {\n", "&\tif b := getg().bubble; b != nil { return b.now }\n"},
