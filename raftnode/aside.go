@@ -41,6 +41,9 @@ func (r *Replica) aside() bool {
 	if r.store.sideline.stalls.Load() > 0 {
 		return voters(r.members()) > 1
 	}
+	if r.mayHaveForked() {
+		return true
+	}
 	left := r.store.sideline.left.Load()
 	if left == nil {
 		return false

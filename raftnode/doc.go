@@ -111,7 +111,10 @@
 //	    (Rule 25)
 //	R18 A replica in doubt may have forgotten entries and votes. It does not stand for election
 //	    until it has caught up with a leader, or knows that no voter's log is newer. It votes only
-//	    for a log as new as that of every other voter that it or they know. (Rule 24)
+//	    for a log as new as that of every other voter that it or they know, and only in a term
+//	    above theirs. If it has led, it first drops the entries that it has proposed and not
+//	    applied. Replicas exchange no messages with a node that has not vouched for theirs.
+//	    (Rule 24)
 //
 // # Order of locks
 //

@@ -2,6 +2,8 @@ package raftnode
 
 import (
 	"context"
+	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,9 +21,17 @@ const (
 
 // doubt is the state of a replica whose node may have forgotten entries and votes (R18).
 type doubt struct {
-	settled atomic.Uint64            // the call of Doubt up to which it has caught up
-	newest  atomic.Pointer[position] // of the logs of all other voters; nil until all have answered
-	began   atomic.Pointer[position] // where its own log ended at the start; nil until that is known
+	settled atomic.Uint64             // the call of Doubt up to which it has caught up
+	newest  atomic.Pointer[position]  // of the logs of all other voters; nil until all have answered
+	began   atomic.Pointer[position]  // where its own log ended at the start; nil until that is known
+	floor   atomic.Pointer[termFloor] // nil until the other voters have named their terms
+	led     atomic.Uint64             // the newest term in which it has led, since dropOwnEntries
+}
+
+// termFloor is the newest term in which a replica may have cast a vote that it has forgotten.
+type termFloor struct {
+	term   uint64
+	doubts uint64 // the call of Doubt for which it was found
 }
 
 // hostDoubt is the same for all replicas of a host.
@@ -31,7 +41,7 @@ type hostDoubt struct {
 }
 
 // Doubt makes all replicas, and those created soon, assume that they have forgotten what they
-// acknowledged, as after the disk was put back to an earlier state (R18).
+// acknowledged, as after the disk or the whole machine was put back to an earlier state (R18).
 func (h *Host) Doubt() {
 	for _, r := range h.Replicas() {
 		r.doubt.newest.Store(nil)
@@ -101,10 +111,16 @@ func (r *Replica) unsettled() bool { return r.inDoubt() && r.failure.Load() == n
 // settleDoubt ends the doubt if the replica has everything that was acknowledged: it has caught up
 // with a leader, or no voter's log is newer than its own.
 func (r *Replica) settleDoubt(doubts uint64) {
+	if r.mayHaveForked() {
+		r.tell(r.dropOwnEntries) // if the queue is full, the next round asks again
+		return
+	}
 	ctx, cancel := context.WithTimeout(r.ctx, r.host.opts.Timing.Election)
 	defer cancel()
 	if _, led := r.Leader(); led {
-		if r.ReadIndex(ctx) == nil {
+		// Each majority that this replica may have been part of must include one that answers.
+		voters := r.voterIDs()
+		if r.ReadIndex(ctx) == nil && r.learnFloor(ctx, doubts, voters, (len(voters)+1)/2) {
 			r.doubt.settled.Store(doubts)
 		}
 		return
@@ -112,8 +128,8 @@ func (r *Replica) settleDoubt(doubts uint64) {
 	if _, member := r.member(r.id); !member {
 		return // it does not know the voters yet
 	}
-	newest, err := r.newestLog(ctx)
-	if err != nil {
+	newest, voters, err := r.newestLog(ctx)
+	if err != nil || !r.learnFloor(ctx, doubts, voters, len(voters)) {
 		return
 	}
 	r.doubt.newest.Store(&newest)
@@ -122,19 +138,92 @@ func (r *Replica) settleDoubt(doubts uint64) {
 	}
 }
 
-// newestLog returns where the newest log of the other voters ends, if all of them answer. The replica
-// may have forgotten changes of the membership, so it also asks the voters that the others name.
-func (r *Replica) newestLog(ctx context.Context) (newest position, err error) {
+// learnFloor asks the other voters for their terms, and reports whether enough have answered: need, or
+// all of them. A candidate stores its term before it asks for votes, even if it never writes an entry.
+func (r *Replica) learnFloor(ctx context.Context, doubts uint64, voters []kv.ServerID, need int) bool {
+	if floor := r.doubt.floor.Load(); floor != nil && floor.doubts == doubts {
+		return true
+	}
+	others := slices.DeleteFunc(voters, func(id kv.ServerID) bool { return id == r.id })
+	answers := make(chan termsAnswer, len(others))
+	for _, id := range others {
+		r.host.terms.ask(id, func(a termsAnswer) { answers <- a })
+	}
+	floor, answered := &termFloor{doubts: doubts}, 0
+	for range others {
+		select {
+		case a := <-answers:
+			if floor.term = max(floor.term, a.term); a.answered {
+				answered++
+			}
+		case <-ctx.Done():
+			return false
+		}
+	}
+	end, err := r.logEnd()
+	if err != nil || answered < min(need, len(others)) {
+		return false
+	}
+	if end.term < floor.term { // no entry would keep it from voting in that term after a restart (R16)
+		r.host.marks.change(r.id, func(k *mark) { k.voted = max(k.voted, floor.term) })
+	}
+	r.doubt.floor.Store(floor)
+	return true
+}
+
+// mayVoteIn returns an error if the replica may have voted in a term, and forgotten it.
+func (r *Replica) mayVoteIn(term uint64) error {
+	if floor := r.doubt.floor.Load(); floor != nil && term <= floor.term {
+		return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s may have forgotten a vote in term %d", r.id, term)
+	}
+	return nil
+}
+
+// mayHaveForked reports whether the doubt began after the replica had led. Its machine may have been put
+// back with its memory. Then it has given indexes of its term to entries a second time, and no other
+// replica could tell those from the first.
+func (r *Replica) mayHaveForked() bool {
+	return r.inDoubt() && r.doubt.led.Load() != 0 && voters(r.members()) > 1
+}
+
+// dropOwnEntries ends the replica's leadership, and removes the entries that it has proposed and not
+// applied. Another voter has those that are committed. Only the supervisor calls it.
+func (r *Replica) dropOwnEntries() {
+	if !r.mayHaveForked() {
+		return
+	}
+	r.restartInstance("its node may have been put back to an earlier state", func() error {
+		r.store.own.wait(math.MaxUint64)
+		last, err := r.store.LastIndex()
+		kept := last
+		for ; err == nil && kept > r.machine.Applied().Index; kept-- {
+			var at position
+			if at, err = r.positionAt(kept); at.term != r.doubt.led.Load() {
+				break
+			}
+		}
+		if err == nil && kept < last {
+			err = r.store.DeleteRange(kept+1, last)
+		}
+		r.doubt.led.Store(0)
+		return err
+	})
+}
+
+// newestLog returns where the newest log of the other voters ends, and those voters, if all of them
+// answer. The replica may have forgotten changes of the membership, so it also asks the voters that the
+// others name.
+func (r *Replica) newestLog(ctx context.Context) (newest position, others []kv.ServerID, err error) {
 	asked := map[kv.ServerID]bool{r.id: true}
 	for voters := r.voterIDs(); len(voters) > 0; voters = voters[1:] {
 		to := voters[0]
 		if asked[to] {
 			continue
 		}
-		asked[to] = true
+		asked[to], others = true, append(others, to)
 		resp, err := peer.Call(ctx, r.host.opts.Mesh, to.Node, peer.MethodLogEnd, envelope{from: r.id, to: to}.append(nil))
 		if err != nil {
-			return newest, err
+			return newest, nil, err
 		}
 		in := wireReader{rest: resp}
 		in.format()
@@ -145,10 +234,10 @@ func (r *Replica) newestLog(ctx context.Context) (newest position, err error) {
 			voters = append(voters, in.serverID())
 		}
 		if err := in.done("end of a log"); err != nil {
-			return newest, err
+			return newest, nil, err
 		}
 	}
-	return newest, nil
+	return newest, others, nil
 }
 
 // voterIDs returns the voters of the newest configuration.
@@ -182,13 +271,21 @@ func (r *Replica) handleLogEnd(_ envelope, _ *wireReader, reply func([]byte, err
 	return nil
 }
 
-// mayElect returns an error if the replica must not take part in an election together with another
-// node, for a candidate whose log ends at a position (R16, R18).
-func (r *Replica) mayElect(with kv.NodeID, candidate position) error {
-	if vouched := r.host.opts.Vouched; vouched != nil && !vouched(with) {
-		return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "node %s has not heard from node %s whether its data directory is current", r.id.Node, with)
+// vouchedBy returns an error while replicas must not exchange messages with those of another node (R18).
+func (h *Host) vouchedBy(node kv.NodeID) error {
+	if vouched := h.opts.Vouched; vouched != nil && !vouched(node) {
+		return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied,
+			"node %s is out of reach, or has not yet confirmed that the data directory of node %s is current", node, h.opts.Node)
 	}
-	return r.missesNothingOf(candidate)
+	return nil
+}
+
+// mayTalkTo is vouchedBy for one replica.
+func (r *Replica) mayTalkTo(node kv.NodeID) error {
+	if err := r.host.vouchedBy(node); err != nil || !r.mayHaveForked() {
+		return err
+	}
+	return r.errMute()
 }
 
 // doubtProblem returns the problem of a replica in doubt that has no leader, nil for any other.

@@ -66,7 +66,11 @@ func (h *Host) addressed(handler replicaHandler) peer.Handler {
 			reply(nil, r.errMute())
 			return
 		}
-		if err := handler(r, e, in, reply); err != nil {
+		err := r.mayTalkTo(from)
+		if err == nil {
+			err = handler(r, e, in, reply)
+		}
+		if err != nil {
 			reply(nil, kv.AsError(err))
 		}
 	}
@@ -198,7 +202,7 @@ func (r *Replica) handleVote(e envelope, in *wireReader, reply func([]byte, erro
 	if err != nil {
 		return malformed(err)
 	}
-	if err := errors.Join(r.mayVote(), r.mayElect(e.from.Node, position{b.lastTerm, b.lastIndex})); err != nil {
+	if err := errors.Join(r.mayVote(), r.missesNothingOf(position{b.lastTerm, b.lastIndex}), r.mayVoteIn(b.term)); err != nil {
 		return err
 	}
 	m := &raft.RequestVoteRequest{
@@ -215,7 +219,7 @@ func (r *Replica) handlePreVote(e envelope, in *wireReader, reply func([]byte, e
 	if err != nil {
 		return malformed(err)
 	}
-	if err := errors.Join(r.mayVote(), r.mayElect(e.from.Node, position{b.lastTerm, b.lastIndex})); err != nil {
+	if err := errors.Join(r.mayVote(), r.missesNothingOf(position{b.lastTerm, b.lastIndex})); err != nil {
 		return err
 	}
 	m := &raft.RequestPreVoteRequest{RPCHeader: r.preVoteHeader(e), Term: b.term, LastLogIndex: b.lastIndex, LastLogTerm: b.lastTerm}

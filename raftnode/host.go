@@ -64,7 +64,7 @@ func Open(ctx context.Context, opts Options) (*Host, error) {
 	h := &Host{
 		opts:     opts,
 		log:      opts.Logger.With("node", opts.Node.String()),
-		terms:    &terms{mesh: opts.Mesh, timeout: opts.Timing.Heartbeat / 4, peers: map[kv.NodeID]*termsPeer{}},
+		terms:    &terms{mesh: opts.Mesh, timeout: opts.Timing.Heartbeat / 4, vouched: opts.Vouched, peers: map[kv.NodeID]*termsPeer{}},
 		gather:   newGatherer(opts.Mesh, opts.Timing.Heartbeat/2),
 		clocks:   clocks{samples: map[kv.NodeID]clockSample{}},
 		stages:   semaphore.NewWeighted(stagesMax),

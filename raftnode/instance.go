@@ -74,6 +74,8 @@ func (r *Replica) startInstance() (*instance, error) {
 		r:      r,
 		stop:   make(chan struct{}),
 		mute:   &r.mute,
+
+		mayTalkTo: r.mayTalkTo,
 	}
 	started, err := raft.NewRaft(r.raftConfig(), fsm{r}, r.store, r.store, r.snaps, plantedTransport(inst.transport))
 	if err != nil {

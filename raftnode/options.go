@@ -41,7 +41,7 @@ type Options struct {
 	// Peers returns the other nodes, which a replica that has lost its state asks for one (R17). If it
 	// is nil, such a replica fails.
 	Peers func() []kv.NodeID
-	// Vouched reports whether replicas may exchange votes with those of another node (R18). It must be
+	// Vouched reports whether replicas may exchange messages with those of another node (R18). It must be
 	// cheap. If it is nil, they may.
 	Vouched func(kv.NodeID) bool
 	// Now is the wall clock; nil is time.Now.

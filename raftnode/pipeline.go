@@ -75,9 +75,9 @@ func (p *pipeline) Close() error {
 // AppendEntries sends a message, and waits only for room in the window. It is called by one
 // goroutine at a time.
 func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if p.t.mute.Load() > 0 {
+	if err := p.t.maySend(p.e.to.Node); err != nil {
 		p.fail()
-		return nil, errMute
+		return nil, err
 	}
 	req := p.t.encodeAppend(p.e, m)
 	if err := p.enter(len(req)); err != nil {

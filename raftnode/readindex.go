@@ -329,6 +329,10 @@ func (q *reader) askLeader(round *readRound, leader kv.ServerID) {
 		q.end(round, readAnswer{}, nil)
 		return
 	}
+	if err := q.r.mayTalkTo(leader.Node); err != nil {
+		q.end(round, readAnswer{}, err)
+		return
+	}
 	req := appendUvarint(envelope{from: q.r.id, to: leader}.append(nil), q.r.host.termsOf(q.r.id).term)
 	// The leader may have to finish a round with its voters, and begin another.
 	deadline := time.Now().Add(q.r.host.terms.timeout + allowance(q.r.host.opts.Mesh, leader.Node) + 2*q.r.farthestVoter(0))

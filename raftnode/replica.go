@@ -310,6 +310,7 @@ func (r *Replica) noticeLeadership() {
 	}
 	if leads && (before.leader != r.id || before.term != term) {
 		r.log.Info("leads its shard", "term", term)
+		r.doubt.led.Store(term)
 		r.startTerm(inst, term)
 	}
 	r.wake()

@@ -26,6 +26,7 @@ const (
 type terms struct {
 	mesh    peer.Mesh
 	timeout time.Duration
+	vouched func(kv.NodeID) bool // see Options.Vouched
 
 	mu    sync.Mutex
 	peers map[kv.NodeID]*termsPeer
@@ -47,12 +48,17 @@ type termsAsk struct {
 // there.
 type termsAnswer struct {
 	known               bool
+	answered            bool // by its node, even if it does not run there
 	term, last, applied uint64
 	disk                time.Duration // how long a log write takes on its node; 0 = not known
 }
 
 // ask calls done exactly once, maybe before it returns.
 func (t *terms) ask(of kv.ServerID, done func(termsAnswer)) {
+	if t.vouched != nil && !t.vouched(of.Node) {
+		done(termsAnswer{})
+		return
+	}
 	t.mu.Lock()
 	p := t.peers[of.Node]
 	if p == nil {
@@ -102,6 +108,7 @@ func (t *terms) send(to kv.NodeID, p *termsPeer, batch []termsAsk) {
 		t.mu.Unlock()
 		t.send(to, p, next)
 		for i, a := range batch {
+			answers[i].answered = err == nil
 			a.done(answers[i])
 		}
 	})
@@ -131,7 +138,11 @@ func decodeTerms(resp []byte, answers []termsAnswer) {
 
 // handleTerms answers at once: it only reads memory. A term is stored before it becomes visible
 // there, and before a vote is given in it.
-func (h *Host) handleTerms(_ kv.NodeID, req []byte, reply func([]byte, error)) {
+func (h *Host) handleTerms(from kv.NodeID, req []byte, reply func([]byte, error)) {
+	if err := h.vouchedBy(from); err != nil {
+		reply(nil, err)
+		return
+	}
 	in := wireReader{rest: req}
 	in.format()
 	n := in.uvarint()

@@ -27,6 +27,8 @@ type transport struct {
 	stop chan struct{}
 	// mute counts the reasons for which nothing may leave (R12, R13).
 	mute *atomic.Int32
+	// mayTalkTo returns an error while nothing may leave for a node (R18); may be nil.
+	mayTalkTo func(kv.NodeID) error
 }
 
 var (
@@ -60,17 +62,28 @@ func (t *transport) call(m peer.Method, to kv.ServerID, req []byte, timeout time
 
 // send is call for callers that do not wait.
 func (t *transport) send(m peer.Method, to kv.ServerID, req []byte, timeout time.Duration, done func([]byte, error)) {
-	if t.mute.Load() > 0 {
-		done(nil, errMute)
+	if err := t.maySend(to.Node); err != nil {
+		done(nil, err)
 		return
 	}
 	t.mesh.Send(to.Node, m, req, time.Now().Add(timeout), done)
 }
 
+// maySend returns an error if no message may leave for a node.
+func (t *transport) maySend(to kv.NodeID) error {
+	if t.mute.Load() > 0 {
+		return errMute
+	}
+	if t.mayTalkTo == nil {
+		return nil
+	}
+	return t.mayTalkTo(to)
+}
+
 // callSoon is call for messages that are not urgent.
 func (t *transport) callSoon(m peer.Method, to kv.ServerID, req []byte, timeout time.Duration) ([]byte, error) {
-	if t.mute.Load() > 0 {
-		return nil, errMute
+	if err := t.maySend(to.Node); err != nil {
+		return nil, err
 	}
 	return t.await(func(done func([]byte, error)) {
 		t.gather.send(to.Node, heldMessage{t: t, method: m, req: req, timeout: timeout, done: done})
@@ -211,7 +224,10 @@ func (t *transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, m *ra
 // "unexpected command" as granted, and a peer must not be able to cause that.
 func (t *transport) ask(m peer.Method, id raft.ServerID, b ballot) (term uint64, granted bool, err error) {
 	e, err := t.envelope(id)
-	if err = errors.Join(err, t.r.mayElect(e.to.Node, position{})); err != nil {
+	if err = errors.Join(err, t.r.whole()); err == nil && m == peer.MethodRequestVote {
+		err = t.r.mayVoteIn(b.term) // a candidate has voted for itself
+	}
+	if err != nil {
 		return 0, false, err
 	}
 	data, err := t.call(m, e.to, encodeBallot(e, b), t.timing.Election)

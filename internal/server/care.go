@@ -36,6 +36,7 @@ func (n *Node) openCare() {
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	n.care, n.world.Steady, n.world.Now = c, n.world.steady(), c.clock.Now
 	c.witness = newWitness(n)
+	n.identity.lost = c.witness.lost
 }
 
 // hostOptions connects the parts to the replicas.

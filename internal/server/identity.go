@@ -40,6 +40,7 @@ type Identity struct {
 
 	older atomic.Pointer[peer.PeerInfo] // the last member that spoke only the first peer protocol
 	die   func(error)                   // ends the process
+	lost  func(kv.NodeID)               // see peer.Hooks.Lost
 
 	mu     sync.Mutex
 	record identityRecord

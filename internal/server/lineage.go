@@ -49,6 +49,10 @@ type lineage struct {
 // current returns the latest run.
 func (l *lineage) current() run { return l.Runs[len(l.Runs)-1] }
 
+func (l *lineage) equal(other lineage) bool {
+	return l.Since == other.Since && slices.Equal(l.Runs, other.Runs)
+}
+
 // includes reports whether the directory has been through a tick of a run.
 func (l *lineage) includes(seen run) bool {
 	return seen.Tick < l.Since || slices.ContainsFunc(l.Runs, func(r run) bool { return r.ID == seen.ID && r.Tick >= seen.Tick })
@@ -59,7 +63,7 @@ type lineageRecord struct {
 	Format int `json:"format"`
 	lineage
 	Peers map[kv.NodeID]run `json:"peers,omitempty"` // the latest that was heard of each
-	// Doubt: the directory is an old copy, and its replicas have not all caught up yet.
+	// Doubt: the directory may be an old copy, and its replicas have not all caught up yet.
 	Doubt bool `json:"doubt,omitempty"`
 	// Stopped: the latest run ended on request. Failures counts the short runs in a row that did
 	// not, and FailingSince is when the first of them began.
@@ -69,7 +73,7 @@ type lineageRecord struct {
 }
 
 // readLineage reads the record. Without a file, the directory has no past; with a damaged one, its
-// past is unknown.
+// past is unknown, and it may be an old copy.
 func readLineage(fsys engine.FS, path string, nowMs int64, log *slog.Logger) lineageRecord {
 	var record lineageRecord
 	data, err := readFile(fsys, path)
@@ -80,7 +84,7 @@ func readLineage(fsys engine.FS, path string, nowMs int64, log *slog.Logger) lin
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("cannot read the list of this node's runs; beginning a new one", "file", path, "err", err)
-		record = lineageRecord{lineage: lineage{Since: nowMs}}
+		record = lineageRecord{lineage: lineage{Since: nowMs}, Doubt: true}
 	}
 	record.Format = lineageFormat
 	if record.Peers == nil {
@@ -106,9 +110,21 @@ func (r *lineageRecord) begin(nowMs int64) {
 	r.Stopped = false
 	r.Runs = append(r.Runs, run{ID: rand.Uint64(), Began: nowMs, Tick: nowMs})
 	if len(r.Runs) > runsKept {
+		r.Doubt = r.Doubt || r.aloneSince(r.Runs[0].Began)
 		r.Since = max(r.Since, r.Runs[0].Tick+1)
 		r.Runs = r.Runs[1:]
 	}
+}
+
+// aloneSince reports whether the node knows others, and has heard of none since a time. Then none could
+// have objected to the runs since, and dropping them would make an old copy look current.
+func (r *lineageRecord) aloneSince(ms int64) bool {
+	for _, p := range r.Peers {
+		if p.Tick >= ms {
+			return false
+		}
+	}
+	return len(r.Peers) > 0
 }
 
 // restarting returns for how long the node has kept restarting, zero if it has not.

@@ -138,6 +138,7 @@ func (p *process) mesh(l net.Listener) func(*Identity, func(kv.NodeID) (string, 
 	return func(id *Identity, lookup func(kv.NodeID) (string, bool), learn func(map[kv.NodeID]string)) (Mesh, error) {
 		hooks := p.hooks().Peer
 		hooks.Misdialled = p.misdialled
+		hooks.Lost = id.lost
 		next := hooks.Peer
 		hooks.Peer = func(info peer.PeerInfo) {
 			learn(map[kv.NodeID]string{info.ID: info.Advertise})

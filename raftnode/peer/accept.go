@@ -148,6 +148,7 @@ func (t *TCP) welcome(conn net.Conn) {
 	}
 	if !hello.byAddress {
 		if old := t.admission.enter(c); old != nil && !hello.renewal {
+			t.noteEnd(c.peer, hello.class, nil)
 			old.wire.close(closeReplaced, errRetired)
 		}
 	}
@@ -156,6 +157,9 @@ func (t *TCP) welcome(conn net.Conn) {
 	t.met(info)
 	err = c.serve()
 	t.opts.Hooks.Closed(hello.class, true, err)
+	if !hello.byAddress && c.member.Load() {
+		t.noteEnd(c.peer, hello.class, err)
+	}
 	t.ins.remove(c)
 	t.admission.leave(c)
 	switch {

@@ -90,6 +90,9 @@ type Hooks struct {
 	Refused func(reason string)
 	// Closed: an established connection of the class ended.
 	Closed func(c Class, incoming bool, reason error)
+	// Lost: a connection with a peer for Raft's messages has broken. The next one carries no message
+	// before the call has returned.
+	Lost func(peer kv.NodeID)
 	// RoundTrip: a ping came back.
 	RoundTrip func(to kv.NodeID, c Class, took time.Duration)
 	// Overloaded: a request was refused because a queue is full.
@@ -151,6 +154,9 @@ func (o *Options) setDefaults() {
 	}
 	if h.Closed == nil {
 		h.Closed = func(Class, bool, error) {}
+	}
+	if h.Lost == nil {
+		h.Lost = func(kv.NodeID) {}
 	}
 	if h.RoundTrip == nil {
 		h.RoundTrip = func(kv.NodeID, Class, time.Duration) {}

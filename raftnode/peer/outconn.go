@@ -142,6 +142,7 @@ func (c *outConn) run() {
 		err = c.serve(w)
 		lived = time.Duration(c.tcp.clock() - start)
 		opts.Hooks.Closed(c.link.class, false, err)
+		c.tcp.noteEnd(c.link.to, c.link.class, err)
 	}
 	c.tcp.outs.remove(c)
 	c.link.drop(c, lived, err)

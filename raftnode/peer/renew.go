@@ -1,5 +1,11 @@
 package peer
 
+import (
+	"errors"
+
+	"github.com/quorate-db/quorate/kv"
+)
+
 // This file replaces connections after their secrets have changed. The dialler opens a new
 // connection, sends further requests there, and closes the old one when its last answer has
 // arrived, so that no request is lost. The listener only closes connections that were revoked
@@ -30,6 +36,13 @@ func (c *outConn) review(now int64, w *wire) {
 	case standing == Current || young || draining:
 	default:
 		c.link.renew(c, now)
+	}
+}
+
+// noteEnd calls Hooks.Lost, unless a connection has ended because one end replaced it.
+func (t *TCP) noteEnd(peer kv.NodeID, class Class, reason error) {
+	if class == ClassRaft && !errors.Is(reason, errRetired) && !errors.Is(reason, errPeerMoved) {
+		t.opts.Hooks.Lost(peer)
 	}
 }
 

@@ -21,13 +21,16 @@ func (s *Shared) Verify(ctx context.Context, pace func(bytes int) error) (damage
 		return nil, err
 	}
 	defer s.exit()
-	if err := s.flush(ctx); err != nil { // Pebble's write-ahead log is then no longer needed
-		return nil, err
+	l := s.segments.Load()
+	if l == nil { // Pebble's write-ahead log has the only copy of recent writes
+		if err := s.flush(ctx); err != nil {
+			return nil, err
+		}
 	}
 	if damage, err = s.verifyTables(pace); err != nil {
 		return damage, err
 	}
-	if l := s.segments.Load(); l != nil {
+	if l != nil {
 		found, err := l.verify(pace)
 		if damage = append(damage, found...); err != nil {
 			return damage, err

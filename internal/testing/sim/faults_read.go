@@ -21,7 +21,7 @@ type readErrors struct {
 	rng    *rand.Rand
 	odds   int                 // one of so many reads fails, and then succeeds when it is repeated
 	failed map[faultfs.Op]bool // those that have not been repeated yet
-	outage faultfs.Match       // chooses the reads that keep failing; may be nil
+	outage faultfs.Match       // chooses the operations that keep failing; may be nil
 }
 
 func newReadErrors(rng *rand.Rand) *readErrors {
@@ -30,14 +30,12 @@ func newReadErrors(rng *rand.Rand) *readErrors {
 
 // Before implements faultfs.Injector.
 func (e *readErrors) Before(op faultfs.Op) error {
-	if !reads(op) {
-		return nil
-	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	switch {
 	case e.outage != nil && e.outage(op):
 		return syscall.EIO
+	case !reads(op):
 	case e.failed[op]:
 		delete(e.failed, op)
 	case e.rng.IntN(e.odds) == 0:
@@ -58,6 +56,14 @@ func (n *Node) FailEveryReadOnce() {
 // machine are expected.
 func (n *Node) FailReads(match faultfs.Match) {
 	n.spoiled.Store(true)
+	if match != nil {
+		match = match.And(reads)
+	}
+	n.failWith(match)
+}
+
+// failWith makes the chosen operations fail until it is called with nil.
+func (n *Node) failWith(match faultfs.Match) {
 	n.reads.mu.Lock()
 	defer n.reads.mu.Unlock()
 	n.reads.outage = match
