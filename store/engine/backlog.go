@@ -12,9 +12,9 @@ import (
 type backlog struct {
 	// layers is at least the number of layers: it counts each flush and ingestion since the last
 	// measurement, which takes Pebble's locks.
-	layers atomic.Int64
-	// futile: the last compaction met damage.
-	futile  atomic.Bool
+	layers  atomic.Int64
+	futile  atomic.Bool // the last compaction met damage
+	failed  atomic.Bool // one has since isolate last acted
 	stalled atomic.Bool // that commits wait has been logged
 
 	mu    sync.Mutex
@@ -23,7 +23,10 @@ type backlog struct {
 
 // compactionEnded is called under Pebble's lock.
 func (b *backlog) compactionEnded(err error) {
-	b.futile.Store(pebblepace.Unreadable(err))
+	futile := pebblepace.Unreadable(err)
+	if b.futile.Store(futile); futile {
+		b.failed.Store(true)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ended != nil {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-db/quorate/internal/pebblepace"
 )
 
 // Pebble repeats a failed flush or compaction immediately, as fast as the processor allows.
@@ -31,6 +33,7 @@ type pace struct {
 	before      int           // flushes as of before the last FlushEnd
 	ended       error         // what the last FlushEnd reported
 	compactions int           // compactions that failed in a row
+	damaged     bool          // a compaction has met damage, and none has succeeded since
 	failed      chan struct{} // closed at the next failure of a flush
 	logged      time.Time     // the last failure that was logged; zero: none since the last success
 }
@@ -52,13 +55,13 @@ func (p *pace) compactionEnded(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
-		p.compactions = 0
+		p.compactions, p.damaged = 0, false
 		p.recoveredLocked()
 	}
 }
 
 func (p *pace) recoveredLocked() {
-	if p.ended == nil && p.flushes+p.compactions == 0 && !p.logged.IsZero() {
+	if p.ended == nil && p.flushes+p.compactions == 0 && !p.damaged && !p.logged.IsZero() {
 		p.logged = time.Time{}
 		p.log.Info("background work succeeds again")
 	}
@@ -73,6 +76,8 @@ func (p *pace) fail(err error) {
 		p.flushes, p.ended = p.before+1, nil
 		close(p.failed)
 		p.failed = make(chan struct{})
+	} else if pebblepace.Unreadable(err) {
+		p.damaged = true // pebblepace delays the repetition; other compactions must not wait for each table
 	} else {
 		p.compactions++
 	}

@@ -66,6 +66,7 @@ type pebbleEngine struct {
 	pace       *pace
 	backlog    backlog
 	suspects   suspects
+	fences     fences
 
 	// One flush is requested at a time, and the callers that wait meanwhile share the next.
 	flushTurn    chan struct{} // holds a value during a flush
@@ -129,8 +130,8 @@ func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Opt
 	// flushable that lives only in memory (protocols.md rule 3: data is a prefix of the log).
 	opts.Experimental.DisableIngestAsFlushable = func() bool { return true }
 	// Pebble would collect the older versions of each table in memory, in buffers of 256 KiB for each block.
-	opts.Experimental.SpanPolicyFunc = func([]byte) (pebble.SpanPolicy, []byte, error) {
-		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, nil, nil
+	opts.Experimental.SpanPolicyFunc = func(start []byte) (pebble.SpanPolicy, []byte, error) {
+		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, e.fences.next(start), nil
 	}
 	for i := range opts.Levels {
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(bloomBitsPerKey)

@@ -28,6 +28,7 @@ type Verifier interface {
 	// the size of each read, and stops at its first error. Damaged returns what was found.
 	Verify(pace func(bytes int) error) error
 	// Damaged returns the damage that Verify, reads and compactions have met and that is still there.
+	// While it is called regularly, compactions go on beside that damage.
 	Damaged() ([]Damage, error)
 	// Excise removes all keys that a damage may hide, without reading them, also from snapshots. In
 	// the same step it adds the keys of an ingestion, which may be nil. Both are durable at once (E4).
@@ -179,6 +180,17 @@ func (e *pebbleEngine) readTable(path string, pace func(bytes int) error, read f
 func unpaced(int) error { return nil }
 
 func (e *pebbleEngine) Damaged() ([]Damage, error) {
+	damage, err := e.damaged()
+	if err != nil {
+		return nil, err
+	}
+	if err := e.isolate(damage); err != nil {
+		e.pace.log.Warn("cannot keep compactions away from a damaged table", "err", Brief(err))
+	}
+	return damage, nil
+}
+
+func (e *pebbleEngine) damaged() ([]Damage, error) {
 	s := &e.suspects
 	s.mu.Lock()
 	all := s.all

@@ -1,0 +1,127 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// Damage that has no other copy stays in its table, and every compaction that includes the table fails.
+// Most tables span many shards, so nearly all compactions would. Pebble cannot be told to leave a table
+// alone, but it chooses the inputs of a compaction by their bounds. So the engine puts a fence on either
+// side of the damage:
+//
+//   - An excise of the fence's key, which no user has, splits all tables there. It copies nothing.
+//   - New tables end at a fence.
+//   - Each level gets a table with only the fence's key, because Pebble extends a compaction of level 0
+//     up to the next table of the level below. That key is a range key, which reads do not see.
+//
+// No key is removed or hidden. Compactions between the fences still fail.
+const (
+	// isolateLayers is the number of layers in level 0 at which damage is fenced in. A repair from
+	// another node is mostly done before.
+	isolateLayers = 2 * l0Compacted
+	// isolateEvery is how often that is repeated while compactions fail: they may have moved the fences'
+	// tables, and the levels change as the database grows.
+	isolateEvery = 5 * time.Second
+	// isolatedMax bounds the damaged parts that get fences.
+	isolatedMax = 32
+	// pebbleLevels is the number of Pebble's levels.
+	pebbleLevels = 7
+)
+
+// fences are the keys at which tables are split.
+type fences struct {
+	keys atomic.Pointer[[][]byte] // ascending; nil if there are none
+
+	mu     sync.Mutex
+	suffix string    // makes the keys unique
+	set    time.Time // when they were last set
+}
+
+// next returns the first fence above a key, nil if there is none.
+func (f *fences) next(key []byte) []byte {
+	if keys := f.keys.Load(); keys != nil {
+		if i := slices.IndexFunc(*keys, func(fence []byte) bool { return bytes.Compare(fence, key) > 0 }); i >= 0 {
+			return (*keys)[i]
+		}
+	}
+	return nil
+}
+
+// around returns the fences of damaged parts.
+func (f *fences) around(damage []Damage) (keys [][]byte) {
+	if f.suffix == "" {
+		f.suffix = rand.Text()
+	}
+	for _, d := range damage[:min(len(damage), isolatedMax)] {
+		if below := bytes.Clone(bytes.TrimRight(d.Start, "\x00")); len(below) > 0 {
+			below[len(below)-1]--
+			keys = append(keys, slices.Concat(below, bytes.Repeat([]byte{0xff}, 16), []byte(f.suffix)))
+		}
+		keys = append(keys, slices.Concat(d.End, []byte(f.suffix)))
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	return slices.CompactFunc(keys, bytes.Equal)
+}
+
+// isolate fences in damage that keeps compactions from succeeding, and removes the fences when there is
+// no damage.
+func (e *pebbleEngine) isolate(damage []Damage) error {
+	f := &e.fences
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(damage) == 0 {
+		keys := f.keys.Swap(nil)
+		if keys == nil {
+			return nil
+		}
+		return e.db.RangeKeyDelete((*keys)[0], e.after((*keys)[len(*keys)-1]), pebble.NoSync)
+	}
+	if !e.backlog.failed.Load() || time.Since(f.set) < isolateEvery || e.pace.flushFails() || e.layers() < isolateLayers {
+		return nil
+	}
+	keys := f.around(damage)
+	f.keys.Store(&keys)
+	var err error
+	for _, key := range keys {
+		err = errors.Join(err, e.setFence(key))
+	}
+	f.set = time.Now()
+	e.backlog.failed.Store(false)
+	return err
+}
+
+func (e *pebbleEngine) setFence(key []byte) error {
+	span := pebble.KeyRange{Start: key, End: e.after(key)}
+	if err := e.db.Excise(context.Background(), span); err != nil {
+		return err
+	}
+	// Each table goes to the lowest level in use that is above the one before.
+	for range pebbleLevels {
+		stats, err := e.ingestFence(span)
+		if err != nil || stats.ApproxIngestedIntoL0Bytes > 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *pebbleEngine) ingestFence(span pebble.KeyRange) (stats pebble.IngestOperationStats, err error) {
+	in := &ingestion{e: e}
+	if err = in.startTable(); err == nil {
+		err = errors.Join(in.w.RangeKeySet(span.Start, span.End, nil, nil), in.finishTable())
+	}
+	if err == nil {
+		stats, err = e.db.IngestWithStats(context.Background(), in.paths)
+		in.done = err == nil
+	}
+	return stats, errors.Join(err, in.Close())
+}
