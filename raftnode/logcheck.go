@@ -10,8 +10,9 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// CheckLog reads the replica's log. It calls pace with the size of each entry, and stops at its first
-// error. Damage is returned as kv.CodeCorrupt; damaged entries that the state contains are removed.
+// CheckLog reads what the replica starts from: its log, its vote, and the snapshot of a machine in
+// memory. It calls pace with the size of each entry, and stops at its first error.
+// Damage is returned as kv.CodeCorrupt; damaged entries that the state contains are removed.
 func (r *Replica) CheckLog(pace func(bytes int) error) error {
 	r.mu.Lock()
 	if r.closing {
@@ -21,6 +22,14 @@ func (r *Replica) CheckLog(pace func(bytes int) error) error {
 	r.wg.Add(1) // keeps the log open
 	r.mu.Unlock()
 	defer r.wg.Done()
+	err := errors.Join(checkVotes(r.store.inner), r.checkEntries(pace))
+	if r.record.Kind == InMemory {
+		err = errors.Join(err, r.files.checkNewest())
+	}
+	return err
+}
+
+func (r *Replica) checkEntries(pace func(bytes int) error) error {
 	damaged, damage := readLog(r.store.inner, func(bytes int) error { return cmp.Or(r.ctx.Err(), pace(bytes)) })
 	if damaged == 0 || r.Snapshot(r.ctx) != nil {
 		return damage
@@ -104,13 +113,21 @@ func (h *Host) openLog(record Record) (LogStore, error) {
 
 // checkOwnLog reads the entries, the term and the vote of a log that nothing uses yet.
 func checkOwnLog(store LogStore) error {
+	if err := checkVotes(store); err != nil {
+		return err
+	}
+	_, err := readLog(store, func(int) error { return nil })
+	return err
+}
+
+// checkVotes returns an error if the term or the vote is damaged.
+func checkVotes(store LogStore) error {
 	for _, key := range [][]byte{keyCurrentTerm, keyLastVoteTerm, keyLastVoteCand} {
 		if _, err := store.Get(key); kv.CodeOf(err) == kv.CodeCorrupt {
 			return err
 		}
 	}
-	_, err := readLog(store, func(int) error { return nil })
-	return err
+	return nil
 }
 
 // refuseLostLog returns errStateMissing for a replica that has lost its whole log, and would begin

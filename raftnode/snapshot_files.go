@@ -7,6 +7,7 @@ import (
 	"hash"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"slices"
 	"strconv"
 	"strings"
@@ -206,6 +207,29 @@ func (f *snapshotFiles) restoreOne(m StateMachine, index uint64) error {
 		return kv.Errorf(kv.CodeCorrupt, kv.OutcomeUnknown, "the snapshot named %d is of %d", index, got)
 	}
 	return staged.Install()
+}
+
+// checkNewest returns an error if the newest snapshot is damaged.
+func (f *snapshotFiles) checkNewest() error {
+	found, err := f.indexes()
+	if err != nil || len(found) == 0 {
+		return err
+	}
+	path := f.path(f.name(found[0]))
+	file, err := f.fs.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // newer ones have replaced it
+	} else if err != nil {
+		return err
+	}
+	info, err := file.Stat()
+	if err == nil {
+		_, err = checkSnapshot(file, info.Size())
+	}
+	if err = errors.Join(err, file.Close()); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
 }
 
 // checkSnapshot reads a whole file and returns its content only if it is intact.

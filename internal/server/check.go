@@ -192,7 +192,7 @@ func (p pass) files() {
 	for _, r := range p.n.host.Replicas() {
 		switch err := r.CheckLog(pace); {
 		case kv.CodeOf(err) == kv.CodeCorrupt:
-			p.found("the Raft log of shard %s: %v", r.ID().Shard, err)
+			p.found("the Raft log or snapshot of shard %s: %v", r.ID().Shard, err)
 		case err != nil:
 			p.skip("the Raft log of shard %s was not read: %v", r.ID().Shard, err)
 		}
