@@ -78,6 +78,9 @@ func (r *Replica) applyRest() error {
 		if cause := r.failure.Load(); cause != nil && !errors.Is(*cause, ErrGone) {
 			return r.errStopped()
 		}
+		if err := r.errHalted(); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -78,3 +78,17 @@ func TestConcludedReplicaMeetsItsShard(t *testing.T) {
 		c.until("the replica has failed", 20*time.Second, func() bool { return c.replica(lost).Status().Failure != "" })
 	})
 }
+
+// A replica that has stopped at damaged data lacks the rest of its log, so no shard may be made from it.
+func TestHaltedReplicaDoesNotConclude(t *testing.T) {
+	bubble(t, 3, func(c *testCluster) {
+		r := c.leader()
+		c.net.Isolate(r.id.Node, true)
+		_ = put(r, "key", "value", time.Second) // stays in its log
+		c.until("the leader is forgotten", 20*time.Second, func() bool { return r.Status().Leader == 0 })
+		r.repair.halted.Store(true)
+		if err := r.Conclude(context.Background()); err == nil {
+			t.Errorf("it has concluded with key=%q", machineOf(r).get("key"))
+		}
+	})
+}
