@@ -59,11 +59,14 @@ func TestCertificatesOfOnesOwn(t *testing.T) {
 		}
 		return err
 	})
-	if f := harness.Run(t, "problems", "--endpoint", c.Endpoint(1)); !strings.Contains(f.Stdout, "expires at "+end.UTC().Format(time.RFC3339)) {
-		t.Errorf("problems: %+v", f)
-	}
-	if f := harness.Run(t, "problems", "--endpoint", c.Endpoint(2)); strings.Contains(f.Stdout, "expires at") {
-		t.Errorf("node 2 has such problems too: %+v", f)
+	for i := 1; i <= 2; i++ {
+		harness.Eventually(t, "every node reports it", func(context.Context) error {
+			f := harness.Run(t, "problems", "--endpoint", c.Endpoint(i))
+			if !strings.Contains(f.Stdout, "node node1's") || !strings.Contains(f.Stdout, "expires at "+end.UTC().Format(time.RFC3339)) {
+				return fmt.Errorf("node %d: %+v", i, f)
+			}
+			return nil
+		})
 	}
 }
 
