@@ -53,12 +53,13 @@ func (s *Server) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	return serveStream(stream.Context(), s, func(c *call) (err error) {
 		some, last := make(chan []int64, 1), make(chan received[[]int64])
 		go gatherRenewals(c.life, stream, some, last)
+		k := keeper{call: c, send: stream.Send}
 		for err == nil {
 			select {
 			case ids := <-some:
-				err = c.renew(ids, stream.Send)
+				err = k.renew(ids)
 			case r := <-last:
-				err = cmp.Or(c.renew(r.message, stream.Send), r.err)
+				err = cmp.Or(k.renew(r.message), r.err)
 			case <-s.opts.Gateway.Drained():
 				return rpctypes.ErrGRPCStopped
 			case <-c.life.Done():
@@ -98,34 +99,87 @@ func gatherRenewals(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, s
 	}
 }
 
+// keeper renews the leases of a stream, in rounds.
+type keeper struct {
+	*call
+	send func(*pb.LeaseKeepAliveResponse) error
+	last round // zero unless it was large
+}
+
+// round is the renewals that were made together.
+type round struct {
+	ids          []int64 // ascending
+	results      []kv.BatchResult
+	began, ended time.Time
+}
+
+// result returns the result for a lease, nil if the round has none.
+func (r *round) result(id int64) *kv.BatchResult {
+	if i, ok := slices.BinarySearch(r.ids, id); ok {
+		return &r.results[i]
+	}
+	return nil
+}
+
+// left returns the seconds that a lease is sure to last after the round, 0 if that is less than half its TTL.
+func (r *round) left(id int64, now time.Time) int64 {
+	res := r.result(id)
+	if res == nil || res.Err != nil {
+		return 0
+	}
+	ttlMs := res.Written.Result.Ops[0].Lease.GetTtlMs()
+	if left := (ttlMs - now.Sub(r.began).Milliseconds()) / 1000; 2000*left >= ttlMs {
+		return left
+	}
+	return 0
+}
+
+// repeatsWithin is how soon after a round the next one has to begin for its requests to count as repeats.
+const repeatsWithin = 50 * time.Millisecond
+
 // renew renews leases, and sends a response for each id. Its TTL is 0 if there is no such lease. One that
 // fails does not keep the others from being answered.
-func (c *call) renew(ids []int64, send func(*pb.LeaseKeepAliveResponse) error) (failure error) {
-	if err := c.StillAllowed(); err != nil || len(ids) == 0 {
+//
+// Clients repeat all requests of a round that takes long. Renewing those again would double the work just
+// when the node is busy, so they are answered with the time that is left.
+func (k *keeper) renew(ids []int64) (err error) {
+	if err := k.StillAllowed(); err != nil || len(ids) == 0 {
 		return err
 	}
-	c.Renew()
-	distinct := slices.Compact(slices.Sorted(slices.Values(ids)))
-	distinct = slices.DeleteFunc(distinct, func(id int64) bool { return id == 0 })
-	results, err := c.RenewLeases(c.s.opts.Keyspace, c.prefix, distinct)
-	if err != nil {
+	k.Renew()
+	last, now := k.last, round{began: time.Now()}
+	if k.last = (round{}); now.began.Sub(last.ended) > repeatsWithin {
+		last = round{}
+	}
+	now.ids = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(ids))), func(id int64) bool { return id == 0 || last.left(id, now.began) > 0 })
+	if now.results, err = k.RenewLeases(k.s.opts.Keyspace, k.prefix, now.ids); err != nil {
 		return err
 	}
-	revision := sync.OnceValues(func() (int64, error) {
-		now, err := c.knownState()
-		return now.GetRevision(), err
-	})
+	err = k.answer(ids, &last, &now)
+	if now.ended = time.Now(); len(now.ids) > kv.OpsMax {
+		k.last = now
+	}
+	return err
+}
+
+func (k *keeper) answer(ids []int64, last, now *round) (failure error) {
+	known := sync.OnceValues(k.knownState)
 	for _, id := range ids {
-		var at, ttl int64
-		if i, ok := slices.BinarySearch(distinct, id); !ok || kv.ReasonOf(results[i].Err) == kvpb.Reason_REASON_LEASE_NOT_FOUND {
-			at, err = revision()
-		} else if err = results[i].Err; err == nil {
-			res := results[i].Written.Result
-			at, ttl = res.Revision, res.Ops[0].Lease.GetTtlMs()/1000
+		var revision, ttl int64
+		var err error
+		switch res := now.result(id); {
+		case res != nil && res.Err == nil:
+			revision, ttl = res.Written.Result.Revision, res.Written.Result.Ops[0].Lease.GetTtlMs()/1000
+		case res != nil && kv.ReasonOf(res.Err) != kvpb.Reason_REASON_LEASE_NOT_FOUND:
+			err = res.Err
+		default:
+			var state *kvpb.KeyspaceStatus
+			state, err = known()
+			revision, ttl = state.GetRevision(), last.left(id, now.began)
 		}
 		if err != nil {
 			failure = cmp.Or(failure, err)
-		} else if err := send(&pb.LeaseKeepAliveResponse{Header: c.s.header(at), ID: id, TTL: ttl}); err != nil {
+		} else if err := k.send(&pb.LeaseKeepAliveResponse{Header: k.s.header(revision), ID: id, TTL: ttl}); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/quorate-db/quorate/internal/etcdapi/lockpb"
 	"github.com/quorate-db/quorate/internal/gateway"
+	"github.com/quorate-db/quorate/kv"
 )
 
 // keepAlives is a stream whose requests have all arrived.
@@ -56,10 +58,43 @@ func TestRenewalsShareCommands(t *testing.T) {
 		t.Fatalf("%d commands and %d responses for %d requests", n, len(stream.responses), len(stream.ids))
 	}
 	for i, resp := range stream.responses {
-		if exists := resp.ID == 1 || resp.ID == 1400; resp.ID != stream.ids[i] || exists != (resp.TTL == 60) || resp.Header.Revision != 1 {
+		if exists := resp.ID == 1 || resp.ID == 1400; resp.ID != stream.ids[i] || exists != (resp.TTL > 0) || resp.Header.Revision != 1 {
 			t.Fatalf("response %d: %v", i, resp)
 		}
 	}
+}
+
+func TestRepeatsOfALargeRoundGetTheTimeThatIsLeft(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, gateway.Options{})
+	r.grant(1)
+	r.grant(2)
+	must(t, serveStream(r.ctx, r.server, func(c *call) error {
+		var ttl int64
+		k := keeper{call: c, send: func(resp *pb.LeaseKeepAliveResponse) error {
+			ttl = resp.TTL
+			return nil
+		}}
+		many := []int64{1}
+		for id := range int64(kv.OpsMax) {
+			many = append(many, 10+id)
+		}
+		for _, c := range []struct {
+			id       int64
+			took     time.Duration // the large round
+			repeated bool
+		}{{1, 10 * time.Second, true}, {1, 40 * time.Second, false}, {2, 0, false}} {
+			k.last = round{}
+			must(t, k.renew(many))
+			before := r.commands.Load()
+			k.last.began, k.last.ended = time.Now().Add(-c.took), time.Now().Add(time.Hour)
+			must(t, k.renew([]int64{c.id}))
+			if logged := r.commands.Load() > before; logged == c.repeated || c.repeated != (ttl <= 50) || ttl == 0 {
+				t.Errorf("%+v: TTL %d, logged: %t", c, ttl, logged)
+			}
+		}
+		return nil
+	}))
 }
 
 func (r *rig) renew(ctx context.Context, id int64) error {

@@ -110,7 +110,29 @@ func TestTokensAndCertificates(t *testing.T) {
 	app, err := login(stranger, "any", token)
 	must(t, err)
 	checkAccess(t, kube, nobody, app)
+	checkNativeLeases(t, c.Endpoint(1), as(known), token)
 	checkBothProtocols(t, local(first+2), as(known))
+}
+
+// checkNativeLeases checks that the token for "app/" has its leases over HTTP too.
+func checkNativeLeases(t *testing.T, endpoint string, config *tls.Config, token string) {
+	for _, step := range []struct {
+		method, path string
+		status       int
+	}{
+		{"POST", "keyspaces/test/leases?ttl=10m&lease=5", 201}, {"PUT", "kv/test/app/leased?lease=5", 201},
+		{"POST", "keyspaces/test/leases/5/renew", 200}, {"GET", "keyspaces/test/leases/5", 200},
+		{"GET", "keyspaces/test/leases", 403}, {"DELETE", "keyspaces/test/leases/5", 200},
+	} {
+		req, err := http.NewRequestWithContext(testContext(t), step.method, endpoint+"/v1/"+step.path, nil)
+		must(t, err)
+		req.Header.Set("Authorization", "Bearer "+token)
+		resp, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(req)
+		must(t, err)
+		if resp.Body.Close(); resp.StatusCode != step.status {
+			t.Errorf("%s %s: %s, want %d", step.method, step.path, resp.Status, step.status)
+		}
+	}
 }
 
 // checkBothProtocols checks clients that offer both versions of HTTP.

@@ -1,8 +1,10 @@
 package etcd
 
 import (
+	"bufio"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -133,4 +135,28 @@ func TestLargeRanges(t *testing.T) {
 	// A watch does not keep the node from stopping.
 	<-c.Watch(ctx, "k", clientv3.WithCreatedNotify())
 	must(t, cluster.Stop(ctx, 1))
+}
+
+func TestDevIsReadyOnlyWithItsKeyspace(t *testing.T) {
+	t.Parallel()
+	first := ports()
+	cmd := exec.CommandContext(testContext(t), binary(t, "QUORATE_BINARY"), "dev", "--nodes=2", "--shards=1", "--data-dir", t.TempDir(),
+		"--port", strconv.Itoa(first), "--etcd-port", strconv.Itoa(first+6))
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	out, err := cmd.StdoutPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	defer func() {
+		_ = cmd.Cancel()
+		_, _ = io.Copy(io.Discard, out)
+		_ = cmd.Wait()
+	}()
+	for lines := bufio.NewScanner(out); !strings.HasPrefix(lines.Text(), "cluster ready"); {
+		if !lines.Scan() {
+			t.Fatal("it has ended before it was ready")
+		}
+	}
+	for node := range 2 {
+		must(t, second(request("POST", "http://"+local(first+6+node)+"/v3/kv/put", `{"key":"YQ=="}`)))
+	}
 }

@@ -42,11 +42,13 @@ func eventually(t *testing.T, what string, try func() error) {
 
 var portsTaken atomic.Int32
 
-// ports returns the first of ten free ports, below those that the system hands out.
+// ports returns the first of ten free ports, below those that the system hands out. No other test gets
+// the ports that are 100 higher, which quorate dev takes too.
 func ports() int {
 next:
 	for {
-		first := 23000 + 10*int(portsTaken.Add(1))
+		n := int(portsTaken.Add(1))
+		first := 23000 + 10*n + 100*(n/10)
 		for port := first; port < first+10; port++ {
 			l, err := net.Listen("tcp", local(port))
 			if err != nil {

@@ -55,6 +55,13 @@ func leaseSurvives(s *stage) {
 	}
 	time.Sleep(ttl - 2*time.Second)
 	leader := s.leaderOf(shard)
+	s.expect(eventually(func(ctx context.Context) error {
+		resp, _, err := leader.server().Router().ReadKeyspace(ctx, spacePrefix, &kvpb.ReadRequest{Leases: &kvpb.LeaseQuery{Id: 1}}, kv.ReadOptions{})
+		if l := resp.GetLeases(); len(l) > 0 && l[0].DeadlineMs-resp.NowMs > ttl.Milliseconds()/2 {
+			s.watch.violation("K5: the time of a lease stands still while nothing is written")
+		}
+		return err
+	}))
 	leader.Crash(simnet.Lost, 0, nil)
 	renew("an election")
 	for _, n := range s.without(leader) {
