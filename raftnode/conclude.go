@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/hashicorp/raft"
@@ -37,7 +36,7 @@ func (r *Replica) conclude() error {
 	switch leader, led := r.leader(); {
 	case r.gone():
 		return nil
-	case r.failure.Load() != nil:
+	case r.failure() != nil:
 		return r.errStopped()
 	case led:
 		return withShard(r.id, kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "shard %s has a leader: %s", r.id.Shard, leader))
@@ -75,10 +74,7 @@ func (r *Replica) applyRest() error {
 			}
 		}
 		fsm{r}.ApplyBatch(logs)
-		if cause := r.failure.Load(); cause != nil && !errors.Is(*cause, ErrGone) {
-			return r.errStopped()
-		}
-		if err := r.errHalted(); err != nil {
+		if err := r.refusal(r.standing.get().MayApply()); err != nil && !r.gone() {
 			return err
 		}
 	}

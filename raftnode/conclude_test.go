@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
 // TestConclude ends one of three replicas after the others are lost. It refuses while it knows a
@@ -86,7 +87,7 @@ func TestHaltedReplicaDoesNotConclude(t *testing.T) {
 		c.net.Isolate(r.id.Node, true)
 		_ = put(r, "key", "value", time.Second) // stays in its log
 		c.until("the leader is forgotten", 20*time.Second, func() bool { return r.Status().Leader == 0 })
-		r.repair.halted.Store(true)
+		r.standing.on(standing.Halt)
 		if err := r.Conclude(context.Background()); err == nil {
 			t.Errorf("it has concluded with key=%q", machineOf(r).get("key"))
 		}

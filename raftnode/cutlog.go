@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
 // keyLastVoteTerm and keyLastVoteCand are where the library keeps its last vote.
@@ -16,20 +17,14 @@ var (
 	keyLastVoteCand = []byte("LastVoteCand")
 )
 
-// cutLog is a log that ends before what had been synced to it (R16).
-type cutLog struct {
-	end, synced position
-	noticed     time.Time
-	lost        bool // no node can send the rest, because the replica is its shard's only voter
-}
-
-func (c *cutLog) problem() *kv.Problem {
-	p := &kv.Problem{Code: "log-cut-short", Severity: kv.SeverityWarning, SinceMs: c.noticed.UnixMilli(),
-		Summary: fmt.Sprintf("its log was cut short while the node was down: it ended at entry %d, but had been synced up to %d; it cannot lead until another replica has sent the rest", c.end.index, c.synced.index),
+// cutProblem returns the problem of a log that ends before what had been synced to it (R16).
+func cutProblem(c standing.Cut) *kv.Problem {
+	p := &kv.Problem{Code: "log-cut-short", Severity: kv.SeverityWarning, SinceMs: c.Noticed.UnixMilli(),
+		Summary: fmt.Sprintf("its log was cut short while the node was down: it ended at entry %d, but had been synced up to %d; it cannot lead until another replica has sent the rest", c.End.Index, c.Synced.Index),
 		Help:    "nothing, if the shard has a leader; else start its other replicas. Check the node's disk"}
-	if c.lost {
+	if c.Lost {
 		p.Severity = kv.SeverityCritical
-		p.Summary = fmt.Sprintf("its log was cut short while the node was down: entries %d to %d are lost, and no other replica has them", c.end.index+1, c.synced.index)
+		p.Summary = fmt.Sprintf("its log was cut short while the node was down: entries %d to %d are lost, and no other replica has them", c.End.Index+1, c.Synced.Index)
 		p.Help = "check the node's disk, and what was written last. The next start of the node ends this message"
 	}
 	return p
@@ -52,10 +47,9 @@ func (r *Replica) checkLog() error {
 	if err != nil {
 		return err
 	}
-	r.doubt.began.Store(&end)
+	r.logBegan.Store(&end)
 	if end.before(known.end) {
-		c := &cutLog{end: end, synced: known.end, noticed: time.Now()}
-		r.cut.Store(c)
+		r.standing.note(standing.Event{Kind: standing.FindCut, Position: end.forStanding(), Synced: known.end.forStanding(), Time: time.Now()})
 		r.log.Error("the Raft log was cut short while the node was down", "last", end.index, "synced", known.end.index)
 	}
 	return nil
@@ -162,9 +156,7 @@ func (r *Replica) positionAt(index uint64) (position, error) {
 	return position{l.Term, index}, nil
 }
 
-// appended is called with what was synced to the log. Once that is at least as new as what had
-// been synced before the log was cut, the log contains everything that this replica ever
-// acknowledged: the leader has it, because this replica votes only for such (missesNothingOf).
+// appended is called with what was synced to the log.
 func (r *Replica) appended(l *raft.Log) {
 	end := position{l.Term, l.Index}
 	r.host.marks.change(r.id, func(k *mark) {
@@ -172,17 +164,17 @@ func (r *Replica) appended(l *raft.Log) {
 			k.end = end
 		}
 	})
-	c := r.cut.Load()
-	if c == nil || c.lost || end.before(c.synced) {
+	if _, cut := r.standing.get().Cut(); !cut {
 		return
 	}
+	e := standing.Event{Kind: standing.Append, Position: end.forStanding()}
 	// The configuration may be older than l, so a follower may see its leader as the only voter.
 	if own, _ := r.member(r.id); own.Voter && voters(r.members()) == 1 {
-		r.cut.Store(&cutLog{end: c.end, synced: c.synced, noticed: c.noticed, lost: true})
-		return
+		e.Kind = standing.AppendAlone
 	}
-	r.cut.Store(nil)
-	r.log.Info("a leader has sent what was missing in the Raft log", "index", end.index)
+	if r.standing.note(e) && e.Kind == standing.Append {
+		r.log.Info("a leader has sent what was missing in the Raft log", "index", end.index)
+	}
 }
 
 // shortening is called before entries are deleted. If that moves the log's end back, as when a
@@ -190,7 +182,7 @@ func (r *Replica) appended(l *raft.Log) {
 // in between, the log must not look as if it had been cut.
 func (r *Replica) shortening(from, to uint64) error {
 	last, err := r.store.LastIndex()
-	if err != nil || last == 0 || to < last || from > last || r.cut.Load() != nil {
+	if _, cut := r.standing.get().Cut(); err != nil || last == 0 || to < last || from > last || cut {
 		return err
 	}
 	first, err := r.store.FirstIndex()
@@ -210,23 +202,5 @@ func (r *Replica) shortening(from, to uint64) error {
 	}
 	r.host.marks.change(r.id, func(k *mark) { k.end = end })
 	r.host.marks.save()
-	return nil
-}
-
-// whole returns an error if the log was cut short and may miss what this replica has
-// acknowledged. Then it must not stand for election (R16).
-func (r *Replica) whole() error { return r.missesNothingOf(position{}) }
-
-// missesNothingOf returns an error if the log was cut short, and a log that ends at a position
-// may miss entries that this replica has acknowledged. Then it must not vote for the
-// candidate. Raft votes only for logs at least as new as the voter's own; here the voter's own
-// log is the one from before the cut (R16), or in doubt the newest of the other voters (R18).
-func (r *Replica) missesNothingOf(candidate position) error {
-	if newest := r.doubt.newest.Load(); r.inDoubt() && (newest == nil || candidate.before(*newest)) {
-		return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s may have forgotten entries, and votes only for the newest log of all voters", r.id)
-	}
-	if c := r.cut.Load(); c != nil && !c.lost && candidate.before(c.synced) {
-		return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s has lost the end of its log, and votes only for replicas that have it", r.id)
-	}
 	return nil
 }

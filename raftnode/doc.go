@@ -19,6 +19,7 @@
 //	statemachine.go, fsm.go       the machine's interface; its adapter to the library
 //	record.go, configuration.go   a replica's stored record; its members
 //	membership.go                 add, promote and remove members; transfer leadership
+//	permit.go                     what a replica may do; internal/standing has the rules
 //	options.go, hooks.go, status.go, errors.go
 //
 // Writes and reads:

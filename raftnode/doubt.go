@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -19,22 +20,7 @@ const (
 	doubtLinger = 10 * time.Second
 )
 
-// doubt is the state of a replica whose node may have forgotten entries and votes (R18).
-type doubt struct {
-	settled atomic.Uint64             // the call of Doubt up to which it has caught up
-	newest  atomic.Pointer[position]  // of the logs of all other voters; nil until all have answered
-	began   atomic.Pointer[position]  // where its own log ended at the start; nil until that is known
-	floor   atomic.Pointer[termFloor] // nil until the other voters have named their terms
-	led     atomic.Uint64             // the newest term in which it has led, since dropOwnEntries
-}
-
-// termFloor is the newest term in which a replica may have cast a vote that it has forgotten.
-type termFloor struct {
-	term   uint64
-	doubts uint64 // the call of Doubt for which it was found
-}
-
-// hostDoubt is the same for all replicas of a host.
+// hostDoubt numbers the doubts of a host's replicas (R18).
 type hostDoubt struct {
 	calls atomic.Uint64 // of Doubt
 	open  atomic.Bool   // settleDoubts runs
@@ -43,12 +29,12 @@ type hostDoubt struct {
 // Doubt makes all replicas, and those created soon, assume that they have forgotten what they
 // acknowledged, as after the disk or the whole machine was put back to an earlier state (R18).
 func (h *Host) Doubt() {
-	for _, r := range h.Replicas() {
-		r.doubt.newest.Store(nil)
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.doubt.calls.Add(1)
+	e := standing.Event{Kind: standing.BeginDoubt, Doubt: h.doubt.calls.Add(1)}
+	for _, r := range h.replicas {
+		r.standing.note(e)
+	}
 	h.openDoubtLocked()
 }
 
@@ -58,15 +44,12 @@ func (h *Host) openDoubtLocked() {
 	}
 }
 
-// doubtLateLocked decides about a replica that is created after the doubt has ended. One that starts
-// empty may have been here before, and have acknowledged entries.
+// doubtLateLocked decides about a replica that is created after Doubt was called. Even if the doubt has
+// ended, one that starts empty may have been here before, and have acknowledged entries.
 func (h *Host) doubtLateLocked(r *Replica, empty bool) {
-	switch calls := h.doubt.calls.Load(); {
-	case calls == 0 || h.doubt.open.Load():
-	case empty:
+	if calls := h.doubt.calls.Load(); calls > 0 && (empty || h.doubt.open.Load()) {
+		r.standing.note(standing.Event{Kind: standing.BeginDoubt, Doubt: calls})
 		h.openDoubtLocked()
-	default:
-		r.doubt.settled.Store(calls)
 	}
 }
 
@@ -102,16 +85,15 @@ func (h *Host) settleDoubts() {
 	}
 }
 
-func (r *Replica) inDoubt() bool {
-	return r.host.doubt.open.Load() && r.doubt.settled.Load() < r.host.doubt.calls.Load()
+func (r *Replica) unsettled() bool {
+	s := r.standing.get()
+	return s.InDoubt() && s.Failure() == nil
 }
-
-func (r *Replica) unsettled() bool { return r.inDoubt() && r.failure.Load() == nil }
 
 // settleDoubt ends the doubt if the replica has everything that was acknowledged: it has caught up
 // with a leader, or no voter's log is newer than its own.
 func (r *Replica) settleDoubt(doubts uint64) {
-	if r.mayHaveForked() {
+	if r.standing.get().Forked(facts{r}) {
 		r.tell(r.dropOwnEntries) // if the queue is full, the next round asks again
 		return
 	}
@@ -121,7 +103,7 @@ func (r *Replica) settleDoubt(doubts uint64) {
 		// Each majority that this replica may have been part of must include one that answers.
 		voters := r.voterIDs()
 		if r.ReadIndex(ctx) == nil && r.learnFloor(ctx, doubts, voters, (len(voters)+1)/2) {
-			r.doubt.settled.Store(doubts)
+			r.standing.note(standing.Event{Kind: standing.Settle, Doubt: doubts})
 		}
 		return
 	}
@@ -132,16 +114,16 @@ func (r *Replica) settleDoubt(doubts uint64) {
 	if err != nil || !r.learnFloor(ctx, doubts, voters, len(voters)) {
 		return
 	}
-	r.doubt.newest.Store(&newest)
+	r.standing.note(standing.Event{Kind: standing.LearnLogs, Position: newest.forStanding()})
 	if own, err := r.logEnd(); err == nil && !own.before(newest) {
-		r.doubt.settled.Store(doubts)
+		r.standing.note(standing.Event{Kind: standing.Settle, Doubt: doubts})
 	}
 }
 
 // learnFloor asks the other voters for their terms, and reports whether enough have answered: need, or
 // all of them. A candidate stores its term before it asks for votes, even if it never writes an entry.
 func (r *Replica) learnFloor(ctx context.Context, doubts uint64, voters []kv.ServerID, need int) bool {
-	if floor := r.doubt.floor.Load(); floor != nil && floor.doubts == doubts {
+	if r.standing.get().KnowsFloor(doubts) {
 		return true
 	}
 	others := slices.DeleteFunc(voters, func(id kv.ServerID) bool { return id == r.id })
@@ -149,11 +131,11 @@ func (r *Replica) learnFloor(ctx context.Context, doubts uint64, voters []kv.Ser
 	for _, id := range others {
 		r.host.terms.ask(id, func(a termsAnswer) { answers <- a })
 	}
-	floor, answered := &termFloor{doubts: doubts}, 0
+	floor, answered := uint64(0), 0
 	for range others {
 		select {
 		case a := <-answers:
-			if floor.term = max(floor.term, a.term); a.answered {
+			if floor = max(floor, a.term); a.answered {
 				answered++
 			}
 		case <-ctx.Done():
@@ -164,32 +146,17 @@ func (r *Replica) learnFloor(ctx context.Context, doubts uint64, voters []kv.Ser
 	if err != nil || answered < min(need, len(others)) {
 		return false
 	}
-	if end.term < floor.term { // no entry would keep it from voting in that term after a restart (R16)
-		r.host.marks.change(r.id, func(k *mark) { k.voted = max(k.voted, floor.term) })
+	if end.term < floor { // no entry would keep it from voting in that term after a restart (R16)
+		r.host.marks.change(r.id, func(k *mark) { k.voted = max(k.voted, floor) })
 	}
-	r.doubt.floor.Store(floor)
+	r.standing.note(standing.Event{Kind: standing.LearnTerms, Term: floor, Doubt: doubts})
 	return true
-}
-
-// mayVoteIn returns an error if the replica may have voted in a term, and forgotten it.
-func (r *Replica) mayVoteIn(term uint64) error {
-	if floor := r.doubt.floor.Load(); floor != nil && term <= floor.term {
-		return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s may have forgotten a vote in term %d", r.id, term)
-	}
-	return nil
-}
-
-// mayHaveForked reports whether the doubt began after the replica had led. Its machine may have been put
-// back with its memory. Then it has given indexes of its term to entries a second time, and no other
-// replica could tell those from the first.
-func (r *Replica) mayHaveForked() bool {
-	return r.inDoubt() && r.doubt.led.Load() != 0 && voters(r.members()) > 1
 }
 
 // dropOwnEntries ends the replica's leadership, and removes the entries that it has proposed and not
 // applied. Another voter has those that are committed. Only the supervisor calls it.
 func (r *Replica) dropOwnEntries() {
-	if !r.mayHaveForked() {
+	if !r.standing.get().Forked(facts{r}) {
 		return
 	}
 	r.restartInstance("its node may have been put back to an earlier state", func() error {
@@ -198,14 +165,14 @@ func (r *Replica) dropOwnEntries() {
 		kept := last
 		for ; err == nil && kept > r.machine.Applied().Index; kept-- {
 			var at position
-			if at, err = r.positionAt(kept); at.term != r.doubt.led.Load() {
+			if at, err = r.positionAt(kept); at.term != r.standing.get().Led() {
 				break
 			}
 		}
 		if err == nil && kept < last {
 			err = r.store.DeleteRange(kept+1, last)
 		}
-		r.doubt.led.Store(0)
+		r.standing.on(standing.DropOwnEntries)
 		return err
 	})
 }
@@ -253,7 +220,7 @@ func (r *Replica) voterIDs() (ids []kv.ServerID) {
 // handleLogEnd answers from memory with the log's end and the voters. The mark includes what a cut log
 // has lost, but lacks the last entries before a crash.
 func (r *Replica) handleLogEnd(_ envelope, _ *wireReader, reply func([]byte, error)) error {
-	began := r.doubt.began.Load()
+	began := r.logBegan.Load()
 	if began == nil {
 		return r.errStopped()
 	}
@@ -280,17 +247,9 @@ func (h *Host) vouchedBy(node kv.NodeID) error {
 	return nil
 }
 
-// mayTalkTo is vouchedBy for one replica.
-func (r *Replica) mayTalkTo(node kv.NodeID) error {
-	if err := r.host.vouchedBy(node); err != nil || !r.mayHaveForked() {
-		return err
-	}
-	return r.errMute()
-}
-
 // doubtProblem returns the problem of a replica in doubt that has no leader, nil for any other.
 func (r *Replica) doubtProblem() *kv.Problem {
-	if _, led := r.Leader(); led || !r.inDoubt() {
+	if _, led := r.Leader(); led || !r.standing.get().InDoubt() || !r.host.Doubting() {
 		return nil
 	}
 	return &kv.Problem{Code: "log-cut-short", Severity: kv.SeverityWarning,

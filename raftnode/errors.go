@@ -75,8 +75,8 @@ func (r *Replica) errNotLeader() *kv.Error {
 
 // errStopped is the answer of a replica that has no running Raft.
 func (r *Replica) errStopped() *kv.Error {
-	if cause := r.failure.Load(); cause != nil {
-		return withShard(r.id, kv.Errorf(kv.CodeNoReplica, kv.OutcomeNotApplied, "replica %s has failed: %w", r.id, *cause))
+	if cause := r.failure(); cause != nil {
+		return withShard(r.id, kv.Errorf(kv.CodeNoReplica, kv.OutcomeNotApplied, "replica %s has failed: %w", r.id, cause))
 	}
 	return withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s is not running", r.id))
 }

@@ -88,7 +88,7 @@ func (h *Host) later(d time.Duration, f func()) {
 func (r *Replica) succeed(gone kv.ServerID, term uint64) {
 	inst := r.inst.Load()
 	leader, ok := r.leader()
-	if inst == nil || ok && leader != gone || r.mute.Load() > 0 || inst.raft.CurrentTerm() != term {
+	if inst == nil || ok && leader != gone || r.standing.mute() || inst.raft.CurrentTerm() != term {
 		return
 	}
 	if r.host.SlowDisk() > 0 {
@@ -112,7 +112,7 @@ func (r *Replica) succeed(gone kv.ServerID, term uint64) {
 // died: it asks for votes even where a leader is known. Nothing can be lost by it. A
 // replica without a configuration does not stand (R3).
 func (r *Replica) Stand() {
-	if inst := r.inst.Load(); inst != nil && r.mute.Load() == 0 && len(r.members()) > 0 {
+	if inst := r.inst.Load(); inst != nil && !r.standing.mute() && len(r.members()) > 0 {
 		inst.timeoutNow()
 	}
 }

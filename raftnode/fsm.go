@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
 // fsm adapts the state machine to the library. As a raft.BatchingFSM it also receives the
@@ -33,7 +34,7 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 	if len(logs) > 0 && !planted.On(planted.ApplyBeforeSync) {
 		f.r.store.own.wait(logs[len(logs)-1].Index)
 	}
-	if f.r.failure.Load() != nil || f.r.repair.halted.Load() {
+	if f.r.standing.get().MayApply() != standing.Allowed {
 		return answers
 	}
 	entries := make([]kv.Entry, 0, len(logs))
@@ -56,7 +57,7 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 		return answers
 	}
 	if err != nil && f.r.damage() != nil && kv.CodeOf(err) == kv.CodeCorrupt {
-		f.r.repair.halted.Store(true) // R17
+		f.r.standing.on(standing.Halt) // R17
 		f.r.Repair()
 		f.r.wake()
 		return answers

@@ -93,7 +93,7 @@ func (g *gatherer) flushAll() {
 func (g *gatherer) sendAll(to kv.NodeID, held []heldMessage) {
 	now := time.Now()
 	for _, m := range held {
-		if m.t.mute.Load() > 0 { // it may have become so meanwhile (R12, R13)
+		if m.t.standing.mute() { // it may have become so meanwhile (R12, R13)
 			m.done(nil, errMute)
 			continue
 		}

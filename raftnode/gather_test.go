@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -50,7 +50,7 @@ func TestHeldMessagesLeaveTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
 		g := newGatherer(mesh, testGather)
-		tr := &transport{mute: new(atomic.Int32)}
+		tr := &transport{standing: new(standingCell)}
 		var began []time.Time
 		for i := range 40 { // for two periods, so that two flushes are due
 			began = append(began, time.Now())
@@ -78,10 +78,10 @@ func TestHeldMessageOfAMuteReplicaIsNotSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
 		g := newGatherer(mesh, testGather)
-		tr := &transport{mute: new(atomic.Int32)}
+		tr := &transport{standing: new(standingCell)}
 		var answers []error
 		g.send(2, heldMessage{t: tr, done: func(_ []byte, err error) { answers = append(answers, err) }})
-		tr.mute.Add(1)
+		tr.standing.on(standing.Stall)
 		pause(testGather)
 		synctest.Wait()
 		if len(mesh.sent) != 0 || len(answers) != 1 || !errors.Is(answers[0], errMute) {
@@ -95,7 +95,7 @@ func TestClosedGathererHoldsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
 		g := newGatherer(mesh, testGather)
-		tr := &transport{mute: new(atomic.Int32)}
+		tr := &transport{standing: new(standingCell)}
 		g.send(2, heldMessage{t: tr})
 		g.close()
 		g.send(2, heldMessage{t: tr})
@@ -110,7 +110,7 @@ func TestGathererIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
 		g := newGatherer(mesh, testGather)
-		tr := &transport{mute: new(atomic.Int32)}
+		tr := &transport{standing: new(standingCell)}
 		for range gatheredMax {
 			g.send(2, heldMessage{t: tr})
 		}
@@ -126,7 +126,7 @@ func TestPipelineHoldsBackWhatTellsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
 		g := newGatherer(mesh, testGather)
-		tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: g, mute: new(atomic.Int32), timing: Timing{Heartbeat: time.Second, Append: time.Second}}
+		tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: g, standing: new(standingCell), timing: Timing{Heartbeat: time.Second, Append: time.Second}}
 		p := newPipeline(tr, testEnvelope)
 		entry := []*raft.Log{{Index: 6, Term: 3, Type: raft.LogCommand, Data: []byte("data")}}
 		previous := uint64(5)
@@ -175,7 +175,7 @@ func TestPipelineWaitsForNoHeldMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
 		g := newGatherer(mesh, testGather)
-		tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: g, mute: new(atomic.Int32), stop: make(chan struct{})}
+		tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: g, standing: new(standingCell), stop: make(chan struct{})}
 		defer close(tr.stop)
 		p := newPipeline(tr, testEnvelope)
 		go func() {
@@ -193,7 +193,7 @@ func TestPipelineWaitsForNoHeldMessage(t *testing.T) {
 // The library takes the latest answer for the end of the follower's log.
 func TestPipelineDropsOvertakenAnswers(t *testing.T) {
 	mesh := &sentMesh{}
-	tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: newGatherer(mesh, testGather), mute: new(atomic.Int32)}
+	tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: newGatherer(mesh, testGather), standing: new(standingCell)}
 	p := newPipeline(tr, testEnvelope)
 	for index := uint64(6); index <= 9; index++ {
 		m := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: index - 1, PrevLogTerm: 3, Entries: []*raft.Log{{Index: index, Term: 3}}}

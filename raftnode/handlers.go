@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -62,10 +63,6 @@ func (h *Host) addressed(handler replicaHandler) peer.Handler {
 			reply(nil, kv.Errorf(kv.CodeNoReplica, kv.OutcomeNotApplied, "node %s does not hold %s", h.opts.Node, e.to))
 			return
 		}
-		if r.mute.Load() > 0 {
-			reply(nil, r.errMute())
-			return
-		}
 		err := r.mayTalkTo(from)
 		if err == nil {
 			err = handler(r, e, in, reply)
@@ -84,7 +81,7 @@ func (r *Replica) toRaft(message any, bytes int, reply func([]byte, error), enco
 	}
 	return inst.inbox.deliver(message, bytes, func(resp any, err error) {
 		switch {
-		case r.mute.Load() > 0: // it may have become so while Raft was at it
+		case r.standing.mute(): // it may have become so while Raft was at it
 			reply(nil, r.errMute())
 		case err != nil:
 			reply(nil, kv.Errorf(kv.CodeUnavailable, kv.OutcomeUnknown, "replica %s: %w", r.id, err))
@@ -151,7 +148,7 @@ func (r *Replica) handleAppend(e envelope, in *wireReader, reply func([]byte, er
 		return malformed(err)
 	}
 	if len(m.Entries) > 0 {
-		if r.repair.halted.Load() && r.repair.hopeless.Load() && r.host.logs.exhausted() {
+		if r.standing.get().MayAppend(r.host.logs.exhausted) != standing.Allowed {
 			return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s has stopped at damaged data, and its log is full", r.id)
 		}
 		if err := r.roomFor(m); err != nil {
@@ -197,12 +194,17 @@ func (r *Replica) mayVote() error {
 	return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s has no configuration and does not vote", r.id)
 }
 
+// end returns where the candidate's log ends.
+func (b ballot) end() standing.Position {
+	return standing.Position{Term: b.lastTerm, Index: b.lastIndex}
+}
+
 func (r *Replica) handleVote(e envelope, in *wireReader, reply func([]byte, error)) error {
 	b, err := in.decodeBallot()
 	if err != nil {
 		return malformed(err)
 	}
-	if err := errors.Join(r.mayVote(), r.missesNothingOf(position{b.lastTerm, b.lastIndex}), r.mayVoteIn(b.term)); err != nil {
+	if err := errors.Join(r.mayVote(), r.refusal(r.standing.get().MayVoteFor(b.end(), b.term))); err != nil {
 		return err
 	}
 	m := &raft.RequestVoteRequest{
@@ -219,7 +221,7 @@ func (r *Replica) handlePreVote(e envelope, in *wireReader, reply func([]byte, e
 	if err != nil {
 		return malformed(err)
 	}
-	if err := errors.Join(r.mayVote(), r.missesNothingOf(position{b.lastTerm, b.lastIndex})); err != nil {
+	if err := errors.Join(r.mayVote(), r.refusal(r.standing.get().MayPreVoteFor(b.end()))); err != nil {
 		return err
 	}
 	m := &raft.RequestPreVoteRequest{RPCHeader: r.preVoteHeader(e), Term: b.term, LastLogIndex: b.lastIndex, LastLogTerm: b.lastTerm}
@@ -241,7 +243,7 @@ func (r *Replica) handleTimeoutNow(e envelope, _ *wireReader, reply func([]byte,
 	if _, ok := r.member(e.from); !ok {
 		return kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "replica %s does not know %s", r.id, e.from)
 	}
-	if err := r.whole(); err != nil {
+	if err := r.refusal(r.standing.get().MayCampaign()); err != nil {
 		return err
 	}
 	m := &raft.TimeoutNowRequest{RPCHeader: headerOf(e)}

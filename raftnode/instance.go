@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
 // instance is one run of a replica's raft.Raft.
@@ -42,7 +43,7 @@ const stepDownRetry = 100 * time.Millisecond
 func (r *Replica) startInstance() (*instance, error) {
 	r.store.own.wait(math.MaxUint64) // the last instance has ended, perhaps not its last write
 	r.store.lenient.Store(false)
-	r.repair.halted.Store(false)
+	r.standing.on(standing.Start)
 	if !r.checked {
 		if err := r.checkLog(); err != nil {
 			return nil, err
@@ -73,8 +74,8 @@ func (r *Replica) startInstance() (*instance, error) {
 		inbox:  inst.inbox,
 		r:      r,
 		stop:   make(chan struct{}),
-		mute:   &r.mute,
 
+		standing:  &r.standing,
 		mayTalkTo: r.mayTalkTo,
 	}
 	started, err := raft.NewRaft(r.raftConfig(), fsm{r}, r.store, r.store, r.snaps, plantedTransport(inst.transport))

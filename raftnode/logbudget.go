@@ -121,7 +121,7 @@ func (h *Host) takeSnapshots(limits LogBudget, over bool) (took bool) {
 	for i, r := range replicas {
 		due := r.sinceSnapshot.Load() >= h.opts.Timing.SnapshotEntries || over && r.record.Kind == Durable && sizes[i] > share ||
 			r.saves.abandoned(time.Now())
-		if now := time.Now(); !due || r.failure.Load() != nil || r.snaps.protected(now) || !r.saves.due(now) {
+		if now := time.Now(); !due || r.failure() != nil || r.snaps.protected(now) || !r.saves.due(now) {
 			continue
 		}
 		took = true

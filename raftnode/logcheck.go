@@ -134,11 +134,11 @@ func checkVotes(store LogStore) error {
 // with an old configuration. If that has no other voter, it would elect itself.
 func (r *Replica) refuseLostLog() error {
 	last, err := r.store.LastIndex()
-	c := r.cut.Load()
-	if err != nil || last > 0 || c == nil || r.record.Kind != InMemory || r.host.opts.Peers == nil {
+	c, cut := r.standing.get().Cut()
+	if err != nil || last > 0 || !cut || r.record.Kind != InMemory || r.host.opts.Peers == nil {
 		return err
 	}
-	if len(r.record.Members) == 0 && c.end.index == 0 || r.repair.fetched {
+	if len(r.record.Members) == 0 && c.End.Index == 0 || r.repair.fetched {
 		return nil // it has no configuration, or that of its leader
 	}
 	return fmt.Errorf("%w: replica %s has lost its Raft log", errStateMissing, r.id)

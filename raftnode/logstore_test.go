@@ -29,7 +29,7 @@ func TestTermThatCannotBeStoredIsNoPanic(t *testing.T) {
 		if err := s.SetUint64(keyCurrentTerm, 7); err != nil {
 			t.Fatalf("the term: %v", err)
 		}
-		if r.Status().Failure == "" || r.mute.Load() == 0 {
+		if r.Status().Failure == "" || !r.standing.mute() {
 			t.Fatal("the replica still runs")
 		}
 		s.Wait()

@@ -321,7 +321,7 @@ func (r *Replica) Snapshot(ctx context.Context) error {
 // snapshot is Snapshot that leaves keep bytes of the log. It returns the size of what it removed.
 func (r *Replica) snapshot(ctx context.Context, keep int64) (int64, error) {
 	inst := r.inst.Load()
-	if inst == nil || r.failure.Load() != nil || !inst.begin() {
+	if inst == nil || r.failure() != nil || !inst.begin() {
 		return 0, r.errStopped()
 	}
 	if _, leads := inst.leading(); !leads {

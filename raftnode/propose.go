@@ -83,13 +83,10 @@ func (r *Replica) propose(ctx context.Context, p *proposal) ([]byte, error) {
 
 // mayPropose fails at once where waiting would be useless.
 func (r *Replica) mayPropose() error {
-	if r.failure.Load() != nil || r.inst.Load() == nil {
+	if r.inst.Load() == nil {
 		return r.errStopped()
 	}
-	if _, _, leads := r.leading(); !leads || r.aside() {
-		return r.errNotLeader()
-	}
-	return r.errHalted()
+	return r.refusal(r.standing.get().MayPropose(facts{r}))
 }
 
 // leave stops waiting for a proposal and returns what is known about it.

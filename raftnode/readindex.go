@@ -70,17 +70,12 @@ type readRound struct {
 // on every replica, and waits for a leader until ctx ends.
 func (r *Replica) ReadIndex(ctx context.Context) error {
 	for {
-		if r.failure.Load() != nil || r.ctx.Err() != nil {
+		if r.ctx.Err() != nil {
 			return readError(r.errStopped())
 		}
 		sidelined := r.store.sideline.next()
-		if r.aside() {
-			return readError(r.errNotLeader())
-		}
-		if err := r.errHalted(); err != nil {
-			if _, _, leads := r.leading(); leads { // it would never apply the index
-				return readError(err)
-			}
+		if err := r.refusal(r.standing.get().MayRead(facts{r})); err != nil {
+			return readError(err)
 		}
 		err := r.readOnce(ctx, sidelined)
 		if err == nil {
@@ -164,7 +159,7 @@ func (q *reader) kick() {
 	inst, term, leads := q.r.leading()
 	_, _, ready := q.r.ready()
 	leader, known := q.r.leader()
-	broken := q.r.failure.Load() != nil
+	broken := q.r.failure() != nil
 	ready = ready || planted.On(planted.VerifyLeaderReads)
 	start := broken || leads && ready || !leads && known && leader != q.r.id
 	q.mu.Lock()
@@ -358,7 +353,7 @@ func (q *reader) askLeader(round *readRound, leader kv.ServerID) {
 // after a while, and then after twice as long.
 func (r *Replica) hearCommit(leader kv.ServerID, a readAnswer, again time.Duration) {
 	inst := r.inst.Load()
-	if inst == nil || r.machine.Applied().Index >= a.index || r.mute.Load() > 0 {
+	if inst == nil || r.machine.Applied().Index >= a.index || r.standing.mute() {
 		return
 	}
 	if inst.raft.LastIndex() < a.index {

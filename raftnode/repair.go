@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -40,15 +40,9 @@ type Repairable interface {
 	Damage() error
 }
 
-// repair is what a replica knows about the damage of its state (R17).
+// repair is the progress of a replica's repair, and of those that it serves (R17).
 type repair struct {
-	// halted: committed entries are not applied, until Raft is started again.
-	halted atomic.Bool
-	// missing is why Raft cannot start before a state has arrived; nil if it can.
-	missing atomic.Pointer[error]
-	// hopeless: the last search found no other replica with a whole state.
-	hopeless atomic.Bool
-	fetched  bool // a state was installed since the start; owned by the supervisor
+	fetched bool // a state was installed since the start; owned by the supervisor
 
 	mu      sync.Mutex
 	since   time.Time          // when the running repair began; zero if none runs
@@ -57,8 +51,8 @@ type repair struct {
 
 // damage returns why the replica needs the state of another one, nil if it does not.
 func (r *Replica) damage() error {
-	if cause := r.repair.missing.Load(); cause != nil {
-		return *cause
+	if cause := r.standing.get().MissingState(); cause != nil {
+		return cause
 	}
 	if m, ok := r.machine.(Repairable); ok {
 		return m.Damage()
@@ -66,26 +60,13 @@ func (r *Replica) damage() error {
 	return nil
 }
 
-// errHalted returns an error if the replica applies no entries. A leader must not log more then: its log
-// cannot be truncated.
-func (r *Replica) errHalted() error {
-	if !r.repair.halted.Load() {
-		return nil
-	}
-	if cause := r.damage(); cause != nil && r.repair.hopeless.Load() {
-		return withShard(r.id, kv.Errorf(kv.CodeCorrupt, kv.OutcomeNotApplied,
-			"shard %s has stopped at damaged data, and no whole copy can be reached: %w", r.id.Shard, cause))
-	}
-	return withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s is being repaired", r.id))
-}
-
 // resume applies the log again if the replica has halted, and no new state has restarted its Raft.
 func (r *Replica) resume() {
-	if !r.repair.halted.Load() {
+	if !r.standing.get().Halted() {
 		return
 	}
 	r.tell(func() {
-		if r.repair.halted.Load() && r.inst.Load() != nil {
+		if r.standing.get().Halted() && r.inst.Load() != nil {
 			r.restartInstance("no state has replaced the damaged one; applying the log again", func() error { return nil })
 		}
 	})
@@ -101,7 +82,7 @@ func (r *Replica) needs(index uint64) bool {
 // Repair begins to replace the state if it is damaged. It reports whether another replica can
 // be expected to serve meanwhile. The host calls it every second; call it after a read has met damage.
 func (r *Replica) Repair() (relieved bool) {
-	if r.failure.Load() != nil {
+	if r.failure() != nil {
 		return false
 	}
 	if r.damage() == nil {
@@ -114,17 +95,17 @@ func (r *Replica) Repair() (relieved bool) {
 	defer r.repair.mu.Unlock()
 	if r.repair.since.IsZero() && !r.closing {
 		r.repair.since = time.Now()
-		r.repair.hopeless.Store(false)
+		r.standing.on(standing.FindCopy)
 		r.wg.Go(r.runRepair)
 	}
-	return !r.repair.hopeless.Load()
+	return !r.standing.get().Hopeless()
 }
 
 // runRepair returns when the state is whole, or the replica has stopped.
 func (r *Replica) runRepair() {
 	cause, began := r.damage(), time.Now()
 	r.log.Error("the replica's data is damaged; fetching a whole copy", "err", cause)
-	for r.damage() != nil && r.failure.Load() == nil && r.ctx.Err() == nil {
+	for r.damage() != nil && r.failure() == nil && r.ctx.Err() == nil {
 		var found bool
 		_, _, led := r.leading()
 		if led {
@@ -132,8 +113,10 @@ func (r *Replica) runRepair() {
 		} else {
 			found = r.fetchState(time.Since(began) >= repairByMove)
 		}
-		if led || found || time.Since(began) >= repairByMove {
-			r.repair.hopeless.Store(!found)
+		if found {
+			r.standing.on(standing.FindCopy)
+		} else if led || time.Since(began) >= repairByMove {
+			r.standing.on(standing.FindNoCopy)
 		}
 		r.awaitRepair(repairRetry, func() bool { _, _, leads := r.leading(); return leads != led })
 	}
@@ -204,7 +187,7 @@ func (r *Replica) fetchState(impatient bool) (found bool) {
 		return true
 	}
 	old := slices.ContainsFunc(errs, peer.LacksMethod)
-	if cause := r.damage(); old && impatient && cause != nil && r.record.Kind == Durable && (r.repair.halted.Load() || r.inst.Load() == nil) {
+	if cause := r.damage(); old && impatient && cause != nil && r.record.Kind == Durable && (r.standing.get().Halted() || r.inst.Load() == nil) {
 		r.fail(replicaFailed, cause)
 	}
 	return old
@@ -213,7 +196,7 @@ func (r *Replica) fetchState(impatient bool) (found bool) {
 // fetchFrom asks a leader for its state, and waits for it. The replica applies nothing meanwhile, or
 // it would overtake that state. It still votes and stores entries.
 func (r *Replica) fetchFrom(leader kv.NodeID) {
-	r.repair.halted.Store(true)
+	r.standing.on(standing.Halt)
 	if r.askRepair(leader, askState) == nil {
 		leads := func() bool { _, _, leads := r.leading(); return leads }
 		staging := func() bool {
@@ -240,7 +223,7 @@ func (h *Host) handleRepair(from kv.NodeID, req []byte, reply func([]byte, error
 		return
 	}
 	r, ok := h.Replica(asker.Shard)
-	if !ok || r.mute.Load() > 0 || r.damage() != nil {
+	if !ok || r.standing.mute() || r.damage() != nil {
 		reply(nil, kv.Errorf(kv.CodeNoReplica, kv.OutcomeNotApplied, "node %s has no whole replica of shard %s", h.opts.Node, asker.Shard))
 		return
 	}
@@ -302,10 +285,10 @@ var errStateMissing = errors.New("its state is lost")
 // which another node may send.
 func (r *Replica) awaitsState(err error) bool {
 	if !errors.Is(err, errStateMissing) || r.host.opts.Peers == nil {
-		r.repair.missing.Store(nil)
+		r.standing.on(standing.HaveState)
 		return false
 	}
-	r.repair.missing.Store(&err)
+	r.standing.note(standing.Event{Kind: standing.MissState, Err: err})
 	r.Repair()
 	return true
 }
@@ -323,7 +306,7 @@ func (r *Replica) damageProblem() *kv.Problem {
 	if !r.repair.since.IsZero() {
 		p.SinceMs = r.repair.since.UnixMilli()
 	}
-	if r.repair.hopeless.Load() {
+	if r.standing.get().Hopeless() {
 		p.Severity = kv.SeverityCritical
 		p.Help = "no whole copy can be reached, so this one is kept: start the shard's other nodes. If there is none, restore a backup"
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
 const (
@@ -42,10 +43,8 @@ type Replica struct {
 	waiters  waiters
 	fresh    freshness
 	saves    saves
-	refusals refusals
 	pace     pace
 	repair   repair
-	doubt    doubt
 	supervisor
 	state
 }
@@ -67,17 +66,13 @@ type supervisor struct {
 type state struct {
 	inst      atomic.Pointer[instance] // nil while Raft does not run
 	readyTerm atomic.Uint64            // the newest term in which this replica was a ready leader (R6)
-	mute      atomic.Int32             // number of reasons to send nothing (R12, R13)
-	failure   atomic.Pointer[error]
-	goneTerm  atomic.Uint64 // the term in which it led when it was given up; 0 = it did not lead
+	standing  standingCell             // decides what it may do
+	goneTerm  atomic.Uint64            // the term in which it led when it was given up; 0 = it did not lead
 	config    atomic.Pointer[configView]
 	// appliedConfig is what AppliedMembers returned last.
 	appliedConfig atomic.Pointer[appliedConfig]
-	// installing: the machine has the state of a snapshot that is not on disk yet, so
-	// this replica must not claim to have it.
-	installing atomic.Bool
-	received   atomic.Int64           // bytes of the snapshot that is being received
-	cut        atomic.Pointer[cutLog] // nil: the log has all that was synced to it
+	received      atomic.Int64             // bytes of the snapshot that is being received
+	logBegan      atomic.Pointer[position] // where its log ended at the start; nil until that is known
 	// lastLeader is the last known leader, in both forms.
 	lastLeader atomic.Pointer[parsedID]
 
@@ -113,7 +108,7 @@ func (r *Replica) keep() {
 	defer close(r.kept)
 	r.runInstance()
 	for {
-		if r.failure.Load() != nil {
+		if r.failure() != nil {
 			if err := r.stopInstance(installStop); err != nil {
 				r.log.Error("a failed replica does not stop", "err", err)
 			}
@@ -142,7 +137,7 @@ func (r *Replica) tell(job func()) bool {
 
 // runInstance starts Raft. Only the supervisor calls it.
 func (r *Replica) runInstance() {
-	if r.failure.Load() != nil || r.ctx.Err() != nil {
+	if r.failure() != nil || r.ctx.Err() != nil {
 		return
 	}
 	inst, err := r.startInstance()
@@ -194,8 +189,7 @@ const (
 // fail stops the replica for good (R12): it is mute from now on, and the supervisor ends Raft.
 // Only the first failure counts.
 func (r *Replica) fail(what failed, err error) {
-	r.mute.Add(1)
-	if !r.failure.CompareAndSwap(nil, &err) {
+	if !r.standing.note(standing.Event{Kind: standing.Fail, Err: err}) {
 		return
 	}
 	r.log.Error("replica has failed and stops", "err", err)
@@ -212,17 +206,15 @@ func (r *Replica) GiveUp() { r.giveUp(ErrGone) }
 
 // gone reports whether the replica was given up.
 func (r *Replica) gone() bool {
-	cause := r.failure.Load()
-	return cause != nil && errors.Is(*cause, ErrGone)
+	return errors.Is(r.failure(), ErrGone)
 }
 
 // giveUp stops the replica as fail does, and is no failure.
 func (r *Replica) giveUp(why error) {
-	r.mute.Add(1)
 	if _, term, leads := r.leading(); leads {
 		r.goneTerm.Store(term)
 	}
-	if !r.failure.CompareAndSwap(nil, &why) {
+	if !r.standing.note(standing.Event{Kind: standing.Fail, Err: why}) {
 		return
 	}
 	r.log.Info("the replica stops", "why", why)
@@ -275,7 +267,7 @@ func (r *Replica) Leader() (kv.NodeID, bool) {
 // leading reports whether this replica leads, and in which term.
 func (r *Replica) leading() (*instance, uint64, bool) {
 	inst := r.inst.Load()
-	if inst == nil || r.failure.Load() != nil {
+	if inst == nil || r.failure() != nil {
 		return nil, 0, false
 	}
 	term, ok := inst.leading()
@@ -310,7 +302,7 @@ func (r *Replica) noticeLeadership() {
 	}
 	if leads && (before.leader != r.id || before.term != term) {
 		r.log.Info("leads its shard", "term", term)
-		r.doubt.led.Store(term)
+		r.standing.note(standing.Event{Kind: standing.Lead, Term: term})
 		r.startTerm(inst, term)
 	}
 	r.wake()
@@ -322,7 +314,7 @@ func (r *Replica) noticeLeadership() {
 // startTerm proposes the first entry of a leader's term (R6) from a goroutine of
 // its own, because it may take long to be committed.
 func (r *Replica) startTerm(inst *instance, term uint64) {
-	r.refusals.note(false) // no append will end them
+	r.standing.on(standing.Accept) // no append will end its refusals
 	r.wg.Add(1)
 	go func() {
 		defer r.wg.Done()

@@ -1,12 +1,12 @@
 package raftnode
 
 import (
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
 // neededAfter is how long a follower without room waits for the others to commit an entry without it.
@@ -21,34 +21,25 @@ type Reserve interface {
 	AddsData(command []byte) bool
 }
 
-// refusals records since when a follower has refused entries for lack of room.
-type refusals struct {
-	mu    sync.Mutex
-	since time.Time // of the first in a row; zero if the last entries were accepted
-}
-
-// note records the outcome of an append, and returns for how long entries have been refused.
-func (f *refusals) note(refused bool) time.Duration {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+// noteRoom records the outcome of an append, and returns for how long entries have been refused.
+func (r *Replica) noteRoom(refused bool) time.Duration {
 	if !refused {
-		f.since = time.Time{}
+		r.standing.on(standing.Accept)
 		return 0
 	}
-	if f.since.IsZero() {
-		f.since = time.Now()
+	r.standing.note(standing.Event{Kind: standing.Refuse, Time: time.Now()})
+	if since := r.standing.get().RefusingSince(); !since.IsZero() {
+		return time.Since(since)
 	}
-	return time.Since(f.since)
+	return 0 // another append has found room meanwhile
 }
 
-// problem returns that the replica falls behind, nil if it does not.
-func (f *refusals) problem() *kv.Problem {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.since.IsZero() || time.Since(f.since) < 10*neededAfter {
+// roomProblem returns that a replica falls behind that has refused entries since a time, nil if it does not.
+func roomProblem(since time.Time) *kv.Problem {
+	if since.IsZero() || time.Since(since) < 10*neededAfter {
 		return nil
 	}
-	return &kv.Problem{Code: kv.ProblemNoRoom, Severity: kv.SeverityWarning, SinceMs: f.since.UnixMilli(),
+	return &kv.Problem{Code: kv.ProblemNoRoom, Severity: kv.SeverityWarning, SinceMs: since.UnixMilli(),
 		Summary: "it falls behind, because its disk has no room for the leader's writes",
 		Help:    "free space on the node's disk, add a node, or delete keys"}
 }
@@ -64,7 +55,7 @@ func (r *Replica) room() error {
 // roomForSnapshot is room for a snapshot, which does not use the reserve.
 func (r *Replica) roomForSnapshot() error {
 	err := r.room()
-	r.refusals.note(err != nil)
+	r.noteRoom(err != nil)
 	return err
 }
 
@@ -76,11 +67,11 @@ func (r *Replica) roomFor(m *raft.AppendEntriesRequest) error {
 	err, reserve := r.room(), r.host.opts.Reserve
 	if err != nil && reserve != nil && reserve.Left() {
 		first := firstAddingData(m.Entries, reserve)
-		if first == 0 || first > m.LeaderCommitIndex && r.refusals.note(true) >= neededAfter {
+		if first == 0 || first > m.LeaderCommitIndex && r.noteRoom(true) >= neededAfter {
 			err = nil
 		}
 	}
-	r.refusals.note(err != nil)
+	r.noteRoom(err != nil)
 	return err
 }
 

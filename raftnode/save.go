@@ -50,14 +50,14 @@ func (s *saves) problem() *kv.Problem {
 // problem returns what is wrong with a replica that runs nevertheless, nil for nothing.
 func (r *Replica) problem() *kv.Problem {
 	p := r.saves.problem()
-	if behind := r.refusals.problem(); behind != nil {
+	if behind := roomProblem(r.standing.get().RefusingSince()); behind != nil {
 		p = behind
 	}
 	if stuck := r.proposer.queue.problem(); stuck != nil {
 		p = stuck
 	}
-	if c := r.cut.Load(); c != nil {
-		p = c.problem()
+	if c, cut := r.standing.get().Cut(); cut {
+		p = cutProblem(c)
 	}
 	if p = cmp.Or(r.damageProblem(), r.doubtProblem(), p); p != nil {
 		p.Node, p.Shard = r.id.Node, r.id.Shard

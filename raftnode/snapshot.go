@@ -177,10 +177,10 @@ func (noSink) ID() string                { return snapshotID }
 // everything applied before this call, so the log may be cut up to here
 // (R10).
 func (s *snapshots) begin() (raft.FSMSnapshot, error) {
-	if cause := s.r.failure.Load(); cause != nil {
-		return nil, *cause // the library counts entries as applied that were not, and would cut them off
+	if cause := s.r.failure(); cause != nil {
+		return nil, cause // the library counts entries as applied that were not, and would cut them off
 	}
-	if s.r.repair.halted.Load() {
+	if s.r.standing.get().Halted() {
 		return nil, errors.New("the state is damaged and is being replaced")
 	}
 	if s.protected(time.Now()) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
 const (
@@ -69,7 +70,7 @@ func (r *Replica) receiveChunk(c *chunk, reply func(chunkAnswer, error)) {
 	case c.term < term:
 		reply(chunkAnswer{status: chunkStale, term: term}, nil)
 		return
-	case !r.needs(c.index) && !r.installing.Load():
+	case !r.needs(c.index) && !r.standing.get().Installing():
 		// This also answers a sender that did not hear of its success. The state is committed
 		// up to its applied index, whichever node sent it (protocols.md rule 4: old snapshots
 		// are refused).
@@ -287,7 +288,7 @@ func (s *stage) haveRead(read stageRead) error {
 // supervisor calls it. A crash at any point leaves the old state and its log, or the new state
 // and a log that the next start reconciles with it (R9).
 func (r *Replica) install(staged Staged) error {
-	if r.failure.Load() != nil {
+	if r.failure() != nil {
 		return r.errStopped()
 	}
 	index := staged.Applied().Index
@@ -311,8 +312,8 @@ func (r *Replica) install(staged Staged) error {
 }
 
 func (r *Replica) restore(staged Staged) error {
-	r.installing.Store(true)
-	defer r.installing.Store(false)
+	r.standing.on(standing.BeginInstall)
+	defer r.standing.on(standing.EndInstall)
 	if r.record.Kind == InMemory && staged.Applied().Index == r.machine.Applied().Index {
 		return nil // it had lost only its log, and its state is the leader's
 	}

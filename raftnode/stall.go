@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -32,16 +33,12 @@ func (r *Replica) stalled(begin bool) {
 
 // standBack makes the replica mute, and hands its requests and its leadership on, until comeBack.
 func (r *Replica) standBack() {
-	r.mute.Add(1)
-	r.store.sideline.stalls.Add(1)
+	r.standing.on(standing.Stall)
 	r.dismiss()
 	r.passOn()
 }
 
-func (r *Replica) comeBack() {
-	r.mute.Add(-1)
-	r.store.sideline.stalls.Add(-1)
-}
+func (r *Replica) comeBack() { r.standing.on(standing.Resume) }
 
 // passOn asks a follower to start an election. Which follower is up to date is not known here,
 // so any voter is asked. If it cannot win, the others' timeouts elect one that can.

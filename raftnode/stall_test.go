@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
 func TestStalledLeaderIsReplaced(t *testing.T) {
@@ -43,8 +44,8 @@ func TestStalledLeaderIsReplaced(t *testing.T) {
 			release()
 			c.converged()
 			for id := range c.nodes {
-				if n := c.replica(id).mute.Load(); n != 0 {
-					t.Fatalf("node %s stays mute (%d)", id, n)
+				if v := c.replica(id).standing.get().MaySend(); v != standing.Allowed {
+					t.Fatalf("node %s stays mute (%d)", id, v)
 				}
 			}
 		}

@@ -8,8 +8,8 @@ import (
 
 // Failure returns why the replica has stopped for good, "" if it has not. It is cheaper than Status.
 func (r *Replica) Failure() string {
-	if cause := r.failure.Load(); cause != nil && !r.gone() {
-		return (*cause).Error()
+	if cause := r.failure(); cause != nil && !r.gone() {
+		return cause.Error()
 	}
 	return ""
 }

@@ -166,7 +166,7 @@ func (h *Host) handleTerms(from kv.NodeID, req []byte, reply func([]byte, error)
 
 func (h *Host) termsOf(id kv.ServerID) termsAnswer {
 	r, ok := h.Replica(id.Shard)
-	if !ok || r.id != id || r.mute.Load() > 0 {
+	if !ok || r.id != id || r.standing.mute() {
 		return termsAnswer{}
 	}
 	inst := r.inst.Load()

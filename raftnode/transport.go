@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,8 +24,8 @@ type transport struct {
 
 	// stop is closed when the instance stops, which ends all waits for answers.
 	stop chan struct{}
-	// mute counts the reasons for which nothing may leave (R12, R13).
-	mute *atomic.Int32
+	// standing is the replica's. Nothing may leave while that is mute (R12, R13).
+	standing *standingCell
 	// mayTalkTo returns an error while nothing may leave for a node (R18); may be nil.
 	mayTalkTo func(kv.NodeID) error
 }
@@ -71,7 +70,7 @@ func (t *transport) send(m peer.Method, to kv.ServerID, req []byte, timeout time
 
 // maySend returns an error if no message may leave for a node.
 func (t *transport) maySend(to kv.NodeID) error {
-	if t.mute.Load() > 0 {
+	if t.standing.mute() {
 		return errMute
 	}
 	if t.mayTalkTo == nil {
@@ -201,7 +200,7 @@ func (t *transport) pause(d time.Duration) bool {
 // leads reports whether the instance still leads in a term and is not mute.
 func (t *transport) leads(term uint64) bool {
 	inst, now, ok := t.r.leading()
-	return ok && inst.transport == t && now == term && t.mute.Load() == 0
+	return ok && inst.transport == t && now == term && !t.standing.mute()
 }
 
 // RequestVote asks and waits.
@@ -224,10 +223,11 @@ func (t *transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, m *ra
 // "unexpected command" as granted, and a peer must not be able to cause that.
 func (t *transport) ask(m peer.Method, id raft.ServerID, b ballot) (term uint64, granted bool, err error) {
 	e, err := t.envelope(id)
-	if err = errors.Join(err, t.r.whole()); err == nil && m == peer.MethodRequestVote {
-		err = t.r.mayVoteIn(b.term) // a candidate has voted for itself
+	verdict := t.standing.get().MayCampaign()
+	if m == peer.MethodRequestVote {
+		verdict = t.standing.get().MayCampaignIn(b.term)
 	}
-	if err != nil {
+	if err = errors.Join(err, t.r.refusal(verdict)); err != nil {
 		return 0, false, err
 	}
 	data, err := t.call(m, e.to, encodeBallot(e, b), t.timing.Election)
