@@ -35,6 +35,7 @@ func votesTwice(s *stage) {
 		s.watch.violation("start: %v", err)
 		return
 	}
+	time.Sleep(100 * time.Millisecond) // the others vouch for it
 	if s.replica(second).Status().Term > term {
 		s.watch.violation("%s has heard of term %d", second.name, term+1)
 	}
