@@ -94,7 +94,8 @@
 //	    messages and answers none. Then it stops.
 //	R13 A leader whose disk hangs is mute until the write returns, so that the others elect a new
 //	    leader (hashicorp/raft #503, #614, #666). One whose disk is far slower than its followers'
-//	    asks one of them to stand. Both refuse requests from then on, before Raft has noticed.
+//	    asks one of them to stand. Both refuse requests from then on, before Raft has noticed. A
+//	    read error of the log counts as a disk that hangs, for up to a minute.
 //	R14 Votes depend on terms and logs alone, not on whether the receiver knows the candidate as a
 //	    voter: the receiver's configuration may be the older one. The exception is an election
 //	    while a leader is in office.
@@ -108,8 +109,8 @@
 //	    at least as new as the mark, it does not stand for election, and votes only for
 //	    candidates whose log is at least as new as the mark.
 //	R17 A replica whose state is damaged or lost keeps its log and its vote. It does not stay the
-//	    leader while a voter is whole, and applies nothing while it fetches the leader's state.
-//	    (Rule 25)
+//	    leader while a voter is whole, and applies nothing while it fetches the leader's state. A
+//	    leader that applies nothing proposes nothing. (Rule 25)
 //	R18 A replica in doubt may have forgotten entries and votes. It does not stand for election
 //	    until it has caught up with a leader, or knows that no voter's log is newer. It votes only
 //	    for a log as new as that of every other voter that it or they know, and only in a term
