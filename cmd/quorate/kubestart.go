@@ -45,7 +45,7 @@ If the data directory belongs to a node that was removed before this pod began, 
 deletes it and joins as a new node. A node that is removed while its pod runs stays removed,
 because the pod is about to go. --endpoint is this node's own address.`,
 		Args: cobra.ArbitraryArgs,
-		RunE: func(cmd *cobra.Command, args []string) error { return p.run(cmd, args) },
+		RunE: p.run,
 	}
 	p.clientFlags.addTo(cmd, env, formatTable)
 	p.api.addTo(cmd, env)

@@ -201,3 +201,14 @@ func TestAlertsAndDashboardsAreThoseOfDeploy(t *testing.T) {
 		}
 	}
 }
+
+// A hook runs before the upgrade creates its objects. Its pod would wait for ever for a missing secret.
+func TestUpgradeThatTurnsOnTLSCanRunItsHook(t *testing.T) {
+	before := render(t, nil)
+	hook := find[*batch.Job](render(t, before, everything), setName+"-shrink")
+	for _, source := range hook.Spec.Template.Spec.Volumes[0].Projected.Sources {
+		if s := source.Secret; find[*core.Secret](before, s.Name) == nil && (s.Optional == nil || !*s.Optional) {
+			t.Errorf("the hook needs the secret %s", s.Name)
+		}
+	}
+}

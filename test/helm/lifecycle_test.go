@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/test/harness"
 )
@@ -28,7 +29,7 @@ import (
 // writes. No write may fail or be lost. QUORATE_SOAK adds shards and rounds.
 func TestLifeCycle(t *testing.T) {
 	if os.Getenv("QUORATE_BINARY") == "" {
-		t.Skip("set QUORATE_BINARY to the binary of the image")
+		sample.Unavailable(t, "set QUORATE_BINARY to the binary of the image")
 	}
 	shards, rounds := 3, 1
 	if os.Getenv("QUORATE_SOAK") != "" {

@@ -93,6 +93,7 @@ securityContext:
       - secret:
           name: {{ include "quorate.tlsSecret" $top }}
           items: [{key: ca.crt, path: ca.crt}]
+          optional: true  # the upgrade that turns on TLS creates it after the hook has run
       {{- end }}
 {{- end }}
 
