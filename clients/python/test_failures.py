@@ -158,9 +158,15 @@ class Test(Scripted):
 
 
 class TestClusters(Scripted):
+    def client(self, *nodes):
+        db = quorate.Client([node.url for node in nodes], timeout=60)
+        for endpoint in db._endpoints:
+            endpoint.measured = os.getpid(), math.inf  # all stay equally near, so all are used
+        return db
+
     def test_two_clusters_are_not_mixed(self):
         first, stray = self.node(Node.answer), self.node(Node.answer, cluster="c2")
-        with quorate.Client([first.url, stray.url], timeout=60) as db:
+        with self.client(first, stray) as db:
             for _ in range(20):  # the survey may miss a slow node, but the client must not use both
                 with contextlib.suppress(quorate.Error):
                     db.put("k", "v")
@@ -175,7 +181,7 @@ class TestClusters(Scripted):
 
     def test_node_that_founds_another_cluster_is_noticed(self):
         nodes = [self.node(Node.answer) for _ in range(2)]
-        with quorate.Client([node.url for node in nodes], timeout=60) as db:
+        with self.client(*nodes) as db:
             while not all(node.requests for node in nodes):
                 db.put("k", "v")
             nodes[0].cluster, nodes[0].requests = "c2", []
