@@ -106,84 +106,101 @@ type keeper struct {
 	last round // zero unless it was large
 }
 
-// round is the renewals that were made together.
+// round is the renewals for the requests that had arrived when it began.
 type round struct {
-	ids          []int64 // ascending
-	results      []kv.BatchResult
-	began, ended time.Time
+	renewed map[int64]renewal
+	ended   time.Time
 }
 
-// result returns the result for a lease, nil if the round has none.
-func (r *round) result(id int64) *kv.BatchResult {
-	if i, ok := slices.BinarySearch(r.ids, id); ok {
-		return &r.results[i]
-	}
-	return nil
+// renewal is the outcome for one lease.
+type renewal struct {
+	sent          time.Time // to the shard
+	revision, ttl int64     // ttl is 0 if there is no such lease
+	err           error
 }
 
-// left returns the seconds that a lease is sure to last after the round, 0 if that is less than half its TTL.
-func (r *round) left(id int64, now time.Time) int64 {
-	res := r.result(id)
-	if res == nil || res.Err != nil {
-		return 0
-	}
-	ttlMs := res.Written.Result.Ops[0].Lease.GetTtlMs()
-	if left := (ttlMs - now.Sub(r.began).Milliseconds()) / 1000; 2000*left >= ttlMs {
-		return left
-	}
-	return 0
+// repeated returns the answer to a repeated request: the seconds that the lease is sure to last. It reports
+// whether that is at least half its TTL. The answer has no time, so it is not repeated in turn.
+func (r renewal) repeated() (renewal, bool) {
+	left := r.ttl - int64(time.Since(r.sent)/time.Second) - 1
+	return renewal{revision: r.revision, ttl: left}, r.ttl > 0 && 2*left >= r.ttl
 }
 
-// repeatsWithin is how soon after a round the next one has to begin for its requests to count as repeats.
-const repeatsWithin = 50 * time.Millisecond
+const (
+	// stepLeases is after how many renewals their requests are answered. So a long round does not keep all
+	// of its leases waiting, until their client gives them up.
+	stepLeases = 4 * kv.OpsMax
+	// repeatsWithin is how soon after a round the next one has to begin for its requests to count as repeats.
+	repeatsWithin = 50 * time.Millisecond
+)
 
-// renew renews leases, and sends a response for each id. Its TTL is 0 if there is no such lease. One that
-// fails does not keep the others from being answered.
+// renew renews leases, and sends a response for each id. One that fails does not keep the others from being
+// answered.
 //
 // Clients repeat all requests of a round that takes long. Renewing those again would double the work just
 // when the node is busy, so they are answered with the time that is left.
-func (k *keeper) renew(ids []int64) (err error) {
-	if err := k.StillAllowed(); err != nil || len(ids) == 0 {
+func (k *keeper) renew(ids []int64) (failure error) {
+	last, renewed := k.last, map[int64]renewal{}
+	if k.last = (round{}); time.Since(last.ended) > repeatsWithin {
+		last = round{}
+	}
+	for len(ids) > 0 {
+		var step []int64
+		n := 0
+		for ; n < len(ids) && len(step) < stepLeases; n++ {
+			if _, known := renewed[ids[n]]; !known {
+				r, ok := last.renewed[ids[n]].repeated()
+				if renewed[ids[n]] = r; !ok {
+					step = append(step, ids[n])
+				}
+			}
+		}
+		if err := k.step(step, renewed); err != nil {
+			return err
+		}
+		for _, id := range ids[:n] {
+			if r := renewed[id]; r.err != nil {
+				failure = cmp.Or(failure, r.err)
+			} else if err := k.send(&pb.LeaseKeepAliveResponse{Header: k.s.header(r.revision), ID: id, TTL: r.ttl}); err != nil {
+				return err
+			}
+		}
+		if ids = ids[n:]; isFailure(failure) { // the next steps would wait as long
+			return failure
+		}
+	}
+	if len(renewed) > kv.OpsMax {
+		k.last = round{renewed, time.Now()}
+	}
+	return failure
+}
+
+// step renews some leases, and notes the outcomes.
+func (k *keeper) step(ids []int64, renewed map[int64]renewal) error {
+	if err := k.StillAllowed(); err != nil {
 		return err
 	}
 	k.Renew()
-	last, now := k.last, round{began: time.Now()}
-	if k.last = (round{}); now.began.Sub(last.ended) > repeatsWithin {
-		last = round{}
+	missing := sync.OnceValue(func() renewal {
+		now, err := k.knownState()
+		return renewal{revision: now.GetRevision(), err: err}
+	})
+	if i := slices.Index(ids, 0); i >= 0 {
+		renewed[0], ids = missing(), slices.Delete(ids, i, i+1)
 	}
-	now.ids = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(ids))), func(id int64) bool { return id == 0 || last.left(id, now.began) > 0 })
-	if now.results, err = k.RenewLeases(k.s.opts.Keyspace, k.prefix, now.ids); err != nil {
-		return err
-	}
-	err = k.answer(ids, &last, &now)
-	if now.ended = time.Now(); len(now.ids) > kv.OpsMax {
-		k.last = now
+	sent := time.Now()
+	results, err := k.RenewLeases(k.s.opts.Keyspace, k.prefix, ids)
+	for i, r := range results {
+		switch res := r.Written.Result; {
+		case r.Err == nil:
+			renewed[ids[i]] = renewal{sent: sent, revision: res.Revision, ttl: res.Ops[0].Lease.GetTtlMs() / 1000}
+		case kv.ReasonOf(r.Err) == kvpb.Reason_REASON_LEASE_NOT_FOUND:
+			renewed[ids[i]] = missing()
+		default:
+			renewed[ids[i]] = renewal{err: r.Err}
+		}
 	}
 	return err
-}
-
-func (k *keeper) answer(ids []int64, last, now *round) (failure error) {
-	known := sync.OnceValues(k.knownState)
-	for _, id := range ids {
-		var revision, ttl int64
-		var err error
-		switch res := now.result(id); {
-		case res != nil && res.Err == nil:
-			revision, ttl = res.Written.Result.Revision, res.Written.Result.Ops[0].Lease.GetTtlMs()/1000
-		case res != nil && kv.ReasonOf(res.Err) != kvpb.Reason_REASON_LEASE_NOT_FOUND:
-			err = res.Err
-		default:
-			var state *kvpb.KeyspaceStatus
-			state, err = known()
-			revision, ttl = state.GetRevision(), last.left(id, now.began)
-		}
-		if err != nil {
-			failure = cmp.Or(failure, err)
-		} else if err := k.send(&pb.LeaseKeepAliveResponse{Header: k.s.header(revision), ID: id, TTL: ttl}); err != nil {
-			return err
-		}
-	}
-	return failure
 }
 
 // LeaseTimeToLive describes a lease. Its TTL is -1 if there is none.

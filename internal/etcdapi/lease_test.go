@@ -87,7 +87,9 @@ func TestRepeatsOfALargeRoundGetTheTimeThatIsLeft(t *testing.T) {
 			k.last = round{}
 			must(t, k.renew(many))
 			before := r.commands.Load()
-			k.last.began, k.last.ended = time.Now().Add(-c.took), time.Now().Add(time.Hour)
+			first := k.last.renewed[1]
+			first.sent = time.Now().Add(-c.took)
+			k.last.renewed[1], k.last.ended = first, time.Now().Add(time.Hour)
 			must(t, k.renew([]int64{c.id}))
 			if logged := r.commands.Load() > before; logged == c.repeated || c.repeated != (ttl <= 50) || ttl == 0 {
 				t.Errorf("%+v: TTL %d, logged: %t", c, ttl, logged)

@@ -4,9 +4,8 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/quorate-db/quorate/internal/access"
 	"github.com/quorate-db/quorate/kv"
@@ -117,11 +116,8 @@ func (g *Gateway) WatchUnchecked(ctx context.Context, req kv.WatchRequest) iter.
 // certificate, which the edge has verified.
 func (r *Request) TokenOfCertificate(commonName string) { r.commonName = commonName }
 
-// renewalsAtOnce bounds the commands of one call of RenewLeases that are under way.
-const renewalsAtOnce = 4
-
 // RenewLeases renews leases of the keyspace with a prefix, many in one log entry, and answers in their order.
-// Each counts as an operation.
+// It sends all entries at once. Each renewal counts as an operation.
 func (r *Request) RenewLeases(keyspace string, prefix []byte, ids []int64) ([]kv.BatchResult, error) {
 	began, txns := time.Now(), make([]*kvpb.Txn, len(ids))
 	for i, id := range ids {
@@ -131,15 +127,13 @@ func (r *Request) RenewLeases(keyspace string, prefix []byte, ids []int64) ([]kv
 		return nil, err
 	}
 	results := make([]kv.BatchResult, len(ids))
-	var batches errgroup.Group
-	batches.SetLimit(renewalsAtOnce)
+	var batches sync.WaitGroup
 	for from := 0; from < len(txns); from += kv.OpsMax {
-		batches.Go(func() error {
+		batches.Go(func() {
 			copy(results[from:], r.g.opts.Data.Batch(r.ctx, txns[from:min(from+kv.OpsMax, len(txns))], nil))
-			return nil
 		})
 	}
-	err := batches.Wait()
+	batches.Wait()
 	for i := 0; i < len(results) && r.g.opts.Count != nil; i++ {
 		op := Operation{Op: kv.ClientChange, Duration: time.Since(began)}
 		if err := results[i].Err; err != nil {
@@ -147,5 +141,5 @@ func (r *Request) RenewLeases(keyspace string, prefix []byte, ids []int64) ([]kv
 		}
 		r.g.opts.Count(op)
 	}
-	return results, err
+	return results, nil
 }
