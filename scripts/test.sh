@@ -27,7 +27,7 @@ declare -A limits=(
   [fmt]=2 [short]=15 [smoke]=8 [unit]=15 [race]=25
   [upgrade]=15 [blackbox]=25 [hostile]=10 [etcd]=20 [install]=15 [dashboards]=8 [browser]=12 [docker]=12 [openapi]=12
   [compile]=45 [lint]=45 [linters]=20 [sim]=45 [planted]=45
-  [kubernetes]=30 [fuzz]=15
+  [clients]=10 [helm]=25 [kubernetes]=30 [fuzz]=15
 )
 
 step_fmt() {
@@ -95,6 +95,16 @@ step_blackbox() {
   command -v python3 >/dev/null || echo "SKIP the Python client in blackbox: no python3"
   command -v ccache >/dev/null || echo "SKIP ccache in blackbox: no ccache"
   processes -timeout 22m -skip '^TestSmoke$|^TestRelease(Rolls|Of)' ./test/blackbox
+}
+
+# The suite for all clients, and the JavaScript client's package.
+step_clients() { processes -timeout 8m ./test/clients; }
+
+# The Helm chart. This step also vets its module.
+step_helm() {
+  go -C test/helm mod tidy -diff
+  go -C test/helm vet ./...
+  binary && go -C test/helm test -vet=off -count=1 -timeout 12m ./...
 }
 
 step_hostile() { processes -timeout 8m ./test/hostile; }

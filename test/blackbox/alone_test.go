@@ -6,9 +6,11 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -49,6 +51,13 @@ func startAlone(t *testing.T, args ...string) *alone {
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
+	})
+	harness.Eventually(t, "the node listens", func(context.Context) error {
+		conn, err := net.Dial("tcp", args[slices.Index(args, "--http-listen")+1])
+		if err != nil {
+			return fmt.Errorf("%w\n%s", err, a.said())
+		}
+		return conn.Close()
 	})
 	return a
 }
