@@ -72,19 +72,24 @@ func (c *Client) Leases(ctx context.Context, keyspace string) ([]Lease, error) {
 const renewPauseMax = time.Second
 
 // KeepAlive renews a lease now and after each third of its TTL. It returns when ctx ends, when the lease
-// is gone, or when a renewal is refused, as for its token. The error is never nil. KeepAlive does not
-// revoke the lease.
+// is gone, when a renewal is refused, or when none has succeeded for almost a whole TTL, so that the
+// lease may be gone. The error is never nil. KeepAlive does not revoke the lease.
 //
-// The cluster spares leases through an outage, so KeepAlive goes on trying while no node responds. If
-// only this client is cut off, the lease expires meanwhile. A program that must stop its work before
-// that uses KeepAliveNotify.
+// The cluster spares leases through an outage. To keep one beyond it, use KeepAliveNotify.
 func (c *Client) KeepAlive(ctx context.Context, keyspace string, id int64) error {
-	return c.KeepAliveNotify(ctx, keyspace, id, func(error) {})
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	var doubt error
+	err := c.KeepAliveNotify(ctx, keyspace, id, func(err error) {
+		doubt = err
+		stop()
+	})
+	return cmp.Or(doubt, err)
 }
 
-// KeepAliveNotify is KeepAlive, and calls notify with the last error when the lease may be gone: no
-// renewal has succeeded for nine tenths of its TTL, or the first one has failed. When a renewal
-// succeeds after that, it calls notify with nil. Renewals wait for notify to return.
+// KeepAliveNotify is like KeepAlive, but goes on trying when the lease may be gone: no renewal has
+// succeeded for nine tenths of its TTL, or the first one has failed. It then calls notify with the last
+// error, and with nil when a renewal succeeds again. Renewals wait for notify to return.
 func (c *Client) KeepAliveNotify(ctx context.Context, keyspace string, id int64, notify func(error)) error {
 	var ttl time.Duration
 	var renewed time.Time // when the last successful renewal was sent

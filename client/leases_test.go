@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"testing"
@@ -46,6 +47,24 @@ func TestKeepAliveOutlastsAnOutage(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Programs stop their work when KeepAlive returns, so it must do so before the lease can expire.
+func TestKeepAliveEndsInDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		c, _ := scripted(t, 1, nil, func(r *http.Request) (*http.Response, error) {
+			if time.Since(began) > 0 {
+				return unavailable(r)
+			}
+			return renewedLease(r)
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := c.KeepAlive(ctx, "app", 1); CodeOf(err) != kv.CodeUnavailable || time.Since(began) >= 6*time.Second {
+			t.Errorf("after %s: %v", time.Since(began), err)
+		}
+	})
 }
 
 func TestKeepAliveEndsAtARefusal(t *testing.T) {
