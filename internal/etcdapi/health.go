@@ -33,11 +33,16 @@ func (s *Server) probe(ctx context.Context, consistency kv.Consistency) error {
 
 // serveHealth serves /health.
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
-	health, consistency := map[string]string{"health": "true", "reason": ""}, kv.Linearizable
+	consistency := kv.Linearizable
 	if r.URL.Query().Get("serializable") == "true" {
 		consistency = kv.Stale
 	}
-	if err := s.probe(r.Context(), consistency); err != nil {
+	writeHealth(w, s.probe(r.Context(), consistency))
+}
+
+func writeHealth(w http.ResponseWriter, err error) {
+	health := map[string]string{"health": "true", "reason": ""}
+	if err != nil {
 		health["health"], health["reason"] = "false", status.Convert(err).Message()
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
@@ -82,16 +87,20 @@ func (s *Server) serveChecks(w http.ResponseWriter, r *http.Request, list []chec
 		return
 	}
 	var report strings.Builder
-	failed := false
+	var failure error
 	for _, c := range list {
 		if err := c.run(s, r.Context()); err != nil {
-			failed = true
+			failure = err
 			fmt.Fprintf(&report, "[-]%s failed: %s\n", c.name, status.Convert(err).Message())
 		} else {
 			fmt.Fprintf(&report, "[+]%s ok\n", c.name)
 		}
 	}
-	if failed {
+	if name == "" && !query.Has("verbose") { // etcd writes text, but programs may read the JSON of release 0.3.0
+		writeHealth(w, failure)
+		return
+	}
+	if failure != nil {
 		http.Error(w, report.String(), http.StatusServiceUnavailable)
 		return
 	}

@@ -102,9 +102,10 @@ func TestWithoutAMajority(t *testing.T) {
 		exchange{"/v3/maintenance/status", `{}`, 200, `"errors":["etcdserver: no leader"]`},
 		exchange{"/health", "", 503, "no leader"},
 		exchange{"/health?serializable=true", "", 200, "true"},
-		exchange{"/livez", "", 200, "ok"},
-		exchange{"/readyz", "", 503, "[-]linearizable_read failed"},
-		exchange{"/readyz?exclude=linearizable_read", "", 200, "ok"},
+		exchange{"/livez", "", 200, `"health":"true"`},
+		exchange{"/readyz", "", 503, `"health":"false"`},
+		exchange{"/readyz?verbose", "", 503, "[-]linearizable_read failed"},
+		exchange{"/readyz?exclude=linearizable_read", "", 200, `"health":"true"`},
 		exchange{"/metrics", "", 200, "\netcd_server_has_leader 0\n"},
 	)
 	before := r.commands.Load()
