@@ -21,7 +21,8 @@ test: ## format, short unit tests, and a smoke test with three real nodes: four 
 	./scripts/test.sh fmt short smoke
 
 check: test ## all checks that a change must pass: half an hour
-	./scripts/test.sh blackbox upgrade hostile etcd install dashboards browser docker openapi unit race + compile sim planted lint linters
+	./scripts/test.sh blackbox upgrade hostile clients etcd install dashboards browser docker helm openapi unit race \
+		+ compile sim planted lint linters
 
 replay: ## repeat a simulation, with the nodes' logs: make replay TEST=TestCampaign SEED=7
 	@./scripts/sim.sh --replay '$(TEST)' '$(SEED)'

@@ -4,8 +4,9 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # Everything is built as the release is, so that the tests run what ships, and libraries are compiled once.
+# A release has no debugging information, and the compiler is a tenth faster without it.
 tags=grpcnotrace
-GOFLAGS="$(go env GOFLAGS) -trimpath -tags=$tags"
+GOFLAGS="$(go env GOFLAGS) -trimpath -tags=$tags -gcflags=all=-dwarf=false"
 export CGO_ENABLED=0 GOFLAGS
 
 say() { printf '\n== %s\n' "$*"; }

@@ -39,6 +39,7 @@ for round in $(seq "$SOAK_ROUNDS"); do
   QUORATE_DISKS="3000 3300 3" try "five disks with three copies" go_test -timeout 0 -tags "$tags,blackbox" -run TestFiveDisks ./test/blackbox
   try "hostile load" go_test -timeout 0 -tags "$tags,blackbox" ./test/hostile/...
   try "kubernetes" ./scripts/test.sh kubernetes
+  try "helm" ./scripts/test.sh helm
   try "fuzz" ./scripts/fuzz.sh "$FUZZ_TIME"
   QUORATE_SIM_FIRST=$((QUORATE_SIM_FIRST + QUORATE_SIM_SEEDS))
 done
