@@ -27,6 +27,7 @@ try() {
 for round in $(seq "$SOAK_ROUNDS"); do
   say "round $round of $SOAK_ROUNDS, first seed $QUORATE_SIM_FIRST"
   try "campaigns" ./scripts/sim.sh -v -timeout 0 -run 'Campaign$|^TestRules$'
+  QUORATE_SIM_OPS=${QUORATE_SIM_OPS:-21000} try "long campaigns" ./scripts/sim.sh -v -timeout 0 -run '^TestCampaign$'
   QUORATE_SIM_SEEDS=$(((QUORATE_SIM_SEEDS + 9) / 10)) QUORATE_SIM_TWICE=1 \
     try "scenarios twice" ./scripts/sim.sh -timeout 0 -skip 'Campaign$|^TestRules$|^TestPlanted$'
   QUORATE_SIM_SEEDS=1 try "scenarios with the race detector" env CGO_ENABLED=1 go test -race -timeout 0 -run TestScenarios ./internal/testing/sim

@@ -39,7 +39,9 @@ func signal(c chan<- struct{}) {
 // readNotBehind reads as opts asks, but linearizably if a stale read is behind what was shown (invariant 4).
 func (s *shown) readNotBehind(opts kv.ReadOptions, read func(kv.ReadOptions) (kv.Served, error)) (kv.Served, error) {
 	revision, compacted := s.revision.Load(), s.compacted.Load()
-	behind := func(k *kvpb.KeyspaceStatus) bool { return k.GetRevision() < revision || k.GetCompactedRevision() < compacted }
+	behind := func(k *kvpb.KeyspaceStatus) bool {
+		return k.GetRevision() < revision || k.GetCompactedRevision() < compacted
+	}
 	served, err := read(opts)
 	if err != nil || opts.Consistency != kv.Stale || opts.At != 0 || !behind(served.Keyspace) {
 		return served, err

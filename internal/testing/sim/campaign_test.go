@@ -7,14 +7,18 @@ import (
 )
 
 // TestCampaign runs clients under random faults. Two seeds in three change the cluster's shape, unless
-// QUORATE_SIM_CHANGE=0.
+// QUORATE_SIM_CHANGE=0. Twelve seeds in a row have all configurations. The first seed runs long.
 func TestCampaign(t *testing.T) {
-	seeds, ops := 10, 21_000
+	seeds, ops, long := 12, 5000, 21_000
 	if testing.Short() {
-		seeds, ops = 2, 3000
+		seeds, ops, long = 2, 1000, 1000
 	}
 	simulate(t, seeds, func(t trial) {
-		result := t.campaign(campaignConfig(t.seed, ops))
+		config := campaignConfig(t.seed, ops)
+		if t.seed == 1 {
+			config.Ops = long
+		}
+		result := t.campaign(config)
 		if k := result.Counts; t.seed == 1 && result.Config.Ops >= 21_000 && shapesChange() && (k.Moves == 0 || k.Splits == 0 || k.Merges == 0) {
 			t.Errorf("too few changes to test anything: %d moves, %d splits, %d merges", k.Moves, k.Splits, k.Merges)
 		}
