@@ -39,7 +39,10 @@ step_fmt() {
 # all_but PATTERN: prints the packages with tests whose path does not match.
 all_but() { go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE "$1"; }
 
-step_short() { go_test -short -timeout 10m $(all_but '/testing/sim$'); }
+# The tests of many packages wait more than they compute.
+at_once=$((2 * $(getconf _NPROCESSORS_ONLN)))
+
+step_short() { go_test -p "$at_once" -short -timeout 10m $(all_but '/testing/sim$'); }
 
 step_smoke() { processes -timeout 4m -run '^TestSmoke$' ./test/blackbox; }
 
@@ -71,7 +74,7 @@ step_compile() { ! command -v gcc >/dev/null || CGO_ENABLED=1 go list "${race_fl
 # The commit chooses a tenth of the scenarios. They run on Go's own scheduler here.
 step_race() {
   command -v gcc >/dev/null || { echo "SKIP race: no C compiler"; return; }
-  QUORATE_SIM_SAMPLE=$(git rev-list --count HEAD) CGO_ENABLED=1 go_test "${race_flags[@]}" -short -timeout 20m $(raced)
+  QUORATE_SIM_SAMPLE=$(git rev-list --count HEAD) CGO_ENABLED=1 go_test "${race_flags[@]}" -p "$at_once" -short -timeout 20m $(raced)
 }
 
 step_sim() {
