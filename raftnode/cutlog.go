@@ -119,6 +119,16 @@ func (h *Host) destroyAgain(records []StoredRecord) ([]StoredRecord, error) {
 	return h.opts.Logs.Records()
 }
 
+// checkOwnVote returns an error if the replica must not vote for itself. An only voter asks no other
+// replica, so nothing else can stop it. The entries that its log has lost may have made voters of the
+// other members, and those may have a leader.
+func (r *Replica) checkOwnVote() error {
+	if cut, ok := r.standing.get().Cut(); ok && !cut.Lost && len(r.members()) > 1 {
+		return fmt.Errorf("replica %s: its log was cut short, so it waits for another member to lead", r.id)
+	}
+	return nil
+}
+
 // checkVote makes up for a vote that is missing in the log store: the replica could vote
 // a second time in that term, so it begins in the next.
 func (r *Replica) checkVote(voted uint64) error {
@@ -168,8 +178,8 @@ func (r *Replica) appended(l *raft.Log) {
 		return
 	}
 	e := standing.Event{Kind: standing.Append, Position: end.forStanding()}
-	// The configuration may be older than l, so a follower may see its leader as the only voter.
-	if own, _ := r.member(r.id); own.Voter && voters(r.members()) == 1 {
+	// The configuration may be older than l. With other members, l is from a leader: see checkOwnVote.
+	if own, _ := r.member(r.id); own.Voter && len(r.members()) == 1 {
 		e.Kind = standing.AppendAlone
 	}
 	if r.standing.note(e) && e.Kind == standing.Append {

@@ -119,6 +119,35 @@ func TestCutLogOfNewVoter(t *testing.T) {
 	})
 }
 
+// TestCutLogOfFormerOnlyVoter: a replica loses the entries that made voters of the others. It must not
+// lead alone beside their leader.
+func TestCutLogOfFormerOnlyVoter(t *testing.T) {
+	bubble(t, 1, func(c *testCluster) {
+		others := []kv.ServerID{{Node: 2, Shard: testShard, Incarnation: 1}, {Node: 3, Shard: testShard, Incarnation: 1}}
+		for _, id := range others {
+			c.up(id.Node)
+			c.create(id.Node, testShard, 1, nil)
+			c.eventually("added", func(ctx context.Context, l *Replica) error { return l.AddNonvoter(ctx, id) })
+		}
+		for _, id := range others {
+			c.eventually("promoted", func(ctx context.Context, l *Replica) error { return l.Promote(ctx, id) })
+		}
+		c.converged()
+		pause(time.Second)
+		c.down(1)
+		c.cut(1, 2)
+		c.mustPut(c.leader(), "k", "v")
+		c.net.Isolate(1, true)
+		c.up(1)
+		pause(time.Minute)
+		if _, ok := c.replica(1).Leader(); ok {
+			t.Fatal("it leads alone")
+		}
+		c.net.Isolate(1, false)
+		c.until("mended", time.Minute, func() bool { return problemOf(c.replica(1)) == "" && machineOf(c.replica(1)).get("k") == "v" })
+	})
+}
+
 // TestCutLogOfSoleReplica: a replica without others to recover from continues, and reports what it
 // lost until the process ends.
 func TestCutLogOfSoleReplica(t *testing.T) {

@@ -201,6 +201,11 @@ func (s *logStore) SetUint64(key []byte, value uint64) error {
 // order, a crash in between would give the vote of the new term to an earlier candidate
 // (hashicorp/raft #661). In this order it leaves a wrong vote in a term that has ended.
 func (s *logStore) Set(key, value []byte) error {
+	if bytes.Equal(key, keyLastVoteCand) && string(value) == string(raftID(s.r.id)) {
+		if err := s.r.checkOwnVote(); err != nil {
+			return err
+		}
+	}
 	defer s.r.host.disk.end(s.r.host.disk.begin())
 	if err := s.Guarded.Set(key, value); err != nil || !bytes.Equal(key, keyLastVoteCand) {
 		return err
