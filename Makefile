@@ -17,10 +17,10 @@ build: ## bin/quorate, one static binary
 release: ## dist/: archives for Linux and macOS, .deb, .rpm and checksums
 	./scripts/release.sh '$(VERSION)'
 
-test: ## format, short unit tests, and a smoke test with three real nodes: four minutes uncached
+test: ## format, short unit tests, and a smoke test with three real nodes: six minutes uncached
 	./scripts/test.sh fmt short smoke
 
-check: test ## all checks that a change must pass: half an hour
+check: test ## all checks that a change must pass: 40 minutes uncached
 	./scripts/test.sh blackbox upgrade hostile clients etcd install dashboards browser docker helm openapi unit race \
 		+ compile sim planted lint linters
 
