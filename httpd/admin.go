@@ -254,7 +254,7 @@ func (s *Server) getRemains(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	admin, err := x.look()
+	admin, err := x.adminRead()
 	if err != nil {
 		return err
 	}

@@ -64,7 +64,7 @@ func parseBatch(body []byte, ndjson bool) (txns []*kvpb.Txn, atomic bool, err er
 }
 
 // applyTogether is Batch, but applies all operations in one transaction, or returns an error.
-func (x *exchange) applyTogether(txns []*kvpb.Txn, terms gateway.Write) ([]kv.BatchResult, error) {
+func (x *exchange) applyTogether(txns []*kvpb.Txn, options gateway.Write) ([]kv.BatchResult, error) {
 	all := &kvpb.Txn{}
 	var opOf []int // of each guard
 	for i, txn := range txns {
@@ -74,7 +74,7 @@ func (x *exchange) applyTogether(txns []*kvpb.Txn, terms gateway.Write) ([]kv.Ba
 			opOf = append(opOf, i)
 		}
 	}
-	written, err := x.gate.Txn(all, terms)
+	written, err := x.gate.Txn(all, options)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func (s *Server) runBatch(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	terms, err := x.writeTerms(body)
+	options, err := x.writeOptions(body)
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (s *Server) runBatch(x *exchange) error {
 	if atomic {
 		apply = x.applyTogether
 	}
-	results, err := apply(txns, terms)
+	results, err := apply(txns, options)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ type Checker interface {
 
 // getCheck serves GET /v1/check.
 func (s *Server) getCheck(x *exchange) error {
-	admin, err := x.look()
+	admin, err := x.adminRead()
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ func (x *exchange) replyConfig(c *kv.ClusterConfig) error {
 }
 
 func (s *Server) getConfig(x *exchange) error {
-	admin, err := x.look()
+	admin, err := x.adminRead()
 	if err != nil {
 		return err
 	}

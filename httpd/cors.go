@@ -24,10 +24,10 @@ func (m *method) forApplications() bool {
 	return m.needs == gateway.NeedKeys || m.needs == gateway.NeedToken || m.needs == gateway.NeedNothing
 }
 
-// share reports whether a page of another origin sent the request and may call the method, which is
+// allowCrossOrigin reports whether a page of another origin sent the request and may call the method, which is
 // nil if the route has none. If so, it lets the page read the response (CORS). The console of another
 // node may call every method, because it continues here when its own node is down.
-func (x *exchange) share(m *method) bool {
+func (x *exchange) allowCrossOrigin(m *method) bool {
 	origin := x.r.Header["Origin"]
 	if len(origin) != 1 || origin[0] == x.s.origins.scheme+x.r.Host {
 		return false
@@ -48,7 +48,7 @@ func (x *exchange) share(m *method) bool {
 func (x *exchange) preflight(e *endpoint) bool {
 	var methods []string
 	for name := range strings.SplitSeq(e.allow, ", ") {
-		if x.share(e.find(name)) {
+		if x.allowCrossOrigin(e.find(name)) {
 			methods = append(methods, name)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 // deleteRange serves DELETE /v1/kv. Without a range it deletes everything, but only with all=true.
 func (s *Server) deleteRange(x *exchange) error {
-	w, err := x.query.rangeWords()
+	w, err := x.query.rangeFields()
 	if err != nil {
 		return err
 	}
@@ -38,14 +38,14 @@ func (s *Server) deleteRange(x *exchange) error {
 	if err := x.noBody(); err != nil {
 		return err
 	}
-	terms, err := x.writeTerms(nil)
+	options, err := x.writeOptions(nil)
 	if err != nil {
 		return err
 	}
 	if atomic {
-		return s.deleteWhole(x, kv.Span{Start: start, End: end}.Bounded(), terms)
+		return s.deleteWhole(x, kv.Span{Start: start, End: end}.Bounded(), options)
 	}
-	n, err := x.gate.DeleteRange(kv.Span{Start: start, End: end}, terms)
+	n, err := x.gate.DeleteRange(kv.Span{Start: start, End: end}, options)
 	if err != nil {
 		p := *asProblem(err, false)
 		p.deleted = n + 1
@@ -61,9 +61,9 @@ func (s *Server) deleteRange(x *exchange) error {
 }
 
 // deleteWhole deletes a range in one transaction.
-func (s *Server) deleteWhole(x *exchange, span kv.Span, terms gateway.Write) error {
+func (s *Server) deleteWhole(x *exchange, span kv.Span, options gateway.Write) error {
 	op := &kvpb.Op{Kind: kvpb.OpKind_OP_DELETE_RANGE, Key: span.Start, EndKey: span.End}
-	written, err := x.gate.Txn(&kvpb.Txn{Then: []*kvpb.Op{op}}, terms)
+	written, err := x.gate.Txn(&kvpb.Txn{Then: []*kvpb.Op{op}}, options)
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,7 @@
 //
 // # The way of a request
 //
-//	h1 (plain requests for one key) or net/http (everything else)
+//	h1 (plain requests for keys) or net/http (everything else)
 //	  → Server.ServeHTTP (exchange from a pool)
 //	  → mux (which route) → endpoint (method; the gateway admits the request)
 //	  → handler (query, headers, body within its limits)
@@ -50,8 +50,9 @@
 //	one key         keys.go
 //	many keys       scan.go, multiget.go, deleterange.go, batch.go, txn.go, terraform.go
 //	changes         watch.go
-//	cursors         cursor.go, lineage.go (of another cluster)
+//	cursors         cursor.go, clusterid.go (of another cluster)
 //	the cluster     admin.go, shards.go, operations.go, check.go, config.go, settings.go
+//	keyspaces       keyspaces.go, leases.go, load.go; rules.go (placement rules)
 //	security        tokens.go, audit.go
 //	the node        info.go (probes, metrics, OpenAPI), limits.go, ui.go (the console)
 package httpd

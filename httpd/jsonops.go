@@ -246,7 +246,7 @@ const (
 // of it, or a range that must not have changed.
 func (r *opsReader) guard(names fields) *kvpb.Guard {
 	g := &kvpb.Guard{}
-	var words rangeWords
+	var words rangeFields
 	seen := r.object(names, func(i int) {
 		switch i {
 		case gKey:
@@ -271,7 +271,7 @@ func (r *opsReader) guard(names fields) *kvpb.Guard {
 		case gUnchangedSince:
 			g.Kind, g.Versions = kvpb.GuardKind_GUARD_UNCHANGED, []uint64{uint64(r.version())}
 		default:
-			r.rangeWord(&words, i-gRange)
+			r.rangeField(&words, i-gRange)
 		}
 	})
 	if seen>>gRange != 0 {
@@ -292,7 +292,7 @@ func (r *opsReader) guard(names fields) *kvpb.Guard {
 }
 
 // rangeGuard completes a guard on a range.
-func (r *opsReader) rangeGuard(g *kvpb.Guard, words *rangeWords, seen uint32) {
+func (r *opsReader) rangeGuard(g *kvpb.Guard, words *rangeFields, seen uint32) {
 	if ranged := words.hasPrefix || words.hasStart || words.hasEnd; !ranged || seen&(1<<gRange-1) != 0 || seen>>gUnchangedSince != 1 {
 		r.fail("want a range and unchanged_since, or a key and what must be true of it")
 	}

@@ -33,7 +33,7 @@ type headerSlab struct {
 	buf   []byte
 }
 
-func (s *headerSlab) mark(name string) {
+func (s *headerSlab) endValue(name string) {
 	s.names[s.n], s.ends[s.n] = name, len(s.buf)
 	s.n++
 }
@@ -53,13 +53,13 @@ func (s *headerSlab) set() {
 func (s *headerSlab) served(x *exchange, served kv.Served) {
 	if served.Shard != 0 {
 		s.buf = strconv.AppendUint(s.buf, uint64(served.Shard), 10)
-		s.mark(headerShard)
+		s.endValue(headerShard)
 	}
 	if served.Node == x.s.opts.Self {
 		s.h[headerServedBy] = x.s.self
 	} else if served.Node != 0 {
 		s.buf = appendNodeID(s.buf, served.Node)
-		s.mark(headerServedBy)
+		s.endValue(headerServedBy)
 	}
 	switch served.Consistency {
 	case "":
@@ -67,7 +67,7 @@ func (s *headerSlab) served(x *exchange, served kv.Served) {
 		s.h[headerConsistency] = headerLinearizable
 	default:
 		s.buf = append(s.buf, served.Consistency...)
-		s.mark(headerConsistency)
+		s.endValue(headerConsistency)
 	}
 }
 
@@ -76,19 +76,19 @@ func (s *headerSlab) version(v uint64) {
 	s.buf = append(s.buf, '"')
 	s.buf = strconv.AppendUint(s.buf, v, 10)
 	s.buf = append(s.buf, '"')
-	s.mark("Etag")
+	s.endValue("Etag")
 	s.plainVersion(v)
 }
 
 func (s *headerSlab) plainVersion(v uint64) {
 	s.buf = strconv.AppendUint(s.buf, v, 10)
-	s.mark(headerVersion)
+	s.endValue(headerVersion)
 }
 
 func (s *headerSlab) expires(ms int64) {
 	if ms != 0 {
 		s.buf = time.UnixMilli(ms).UTC().AppendFormat(s.buf, api.TimeLayout)
-		s.mark(headerExpires)
+		s.endValue(headerExpires)
 	}
 }
 
@@ -161,12 +161,12 @@ func (s *Server) getKey(x *exchange) error {
 		return nil
 	}
 	slab.buf = strconv.AppendInt(slab.buf, int64(len(it.Value)), 10)
-	slab.mark("Content-Length")
+	slab.endValue("Content-Length")
 	if it.ContentType == "" {
 		h["Content-Type"] = headerOctets
 	} else {
 		slab.buf = append(slab.buf, it.ContentType...)
-		slab.mark("Content-Type")
+		slab.endValue("Content-Type")
 	}
 	h["X-Content-Type-Options"] = headerNoSniff
 	h["Content-Security-Policy"] = headerSandbox
@@ -223,12 +223,12 @@ func (x *exchange) newWrite(kind kvpb.OpKind, ttl bool) (*write, error) {
 
 // apply sends the write. A failed condition is an error, and the result is nil with any error.
 func (x *exchange) apply(w *write, body []byte) (*kvpb.TxnResult, *kvpb.OpResult, kv.Written, error) {
-	terms, err := x.writeTerms(body)
+	options, err := x.writeOptions(body)
 	if err != nil {
 		return nil, nil, kv.Written{}, err
 	}
-	terms.Wait, terms.Waited = w.wait, w.waited
-	written, err := x.gate.Txn(&w.txn, terms)
+	options.Wait, options.Waited = w.wait, w.waited
+	written, err := x.gate.Txn(&w.txn, options)
 	if err != nil {
 		return nil, nil, written, err
 	}

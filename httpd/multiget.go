@@ -24,7 +24,7 @@ type rangeQuery struct {
 func parseQuery(body []byte) (*multiQuery, error) {
 	r := &reader{data: body}
 	q := &multiQuery{}
-	var words readWords
+	var words readFields
 	word := func(text *string, given *bool) { *text, *given = string(r.str()), true }
 	getNames := fields{"key", "key_b64"}
 	rangeNames := fields{"prefix", "prefix_b64", "start", "start_b64", "end", "end_b64", "delimiter", "delimiter_b64",
@@ -70,8 +70,8 @@ func (r *reader) getKey(names fields) (key []byte) {
 	return key
 }
 
-// rangeWord reads one of the words prefix, start, end and delimiter, each as text or as base64.
-func (r *reader) rangeWord(w *rangeWords, i int) {
+// rangeField reads one of the words prefix, start, end and delimiter, each as text or as base64.
+func (r *reader) rangeField(w *rangeFields, i int) {
 	words := [...]*[]byte{&w.prefix, &w.start, &w.end, &w.delimiter}
 	given := [...]*bool{&w.hasPrefix, &w.hasStart, &w.hasEnd, &w.hasDelimiter}[i/2]
 	if *given {
@@ -86,13 +86,13 @@ func (r *reader) rangeWord(w *rangeWords, i int) {
 }
 
 func (r *reader) rangeQuery(names fields) (q rangeQuery) {
-	var w rangeWords
+	var w rangeFields
 	var limit int
 	var reverse, keysOnly, hasCursor bool
 	r.object(names, func(i int) {
 		switch i {
 		case 0, 1, 2, 3, 4, 5, 6, 7:
-			r.rangeWord(&w, i)
+			r.rangeField(&w, i)
 		case 8:
 			limit = r.count(kv.ScanItemsMax)
 		case 9:

@@ -9,8 +9,8 @@ import (
 	"github.com/quorate-db/quorate/kv/api"
 )
 
-// look checks a request that reads from the control plane. Call it after taking all parameters.
-func (x *exchange) look() (Admin, error) {
+// adminRead checks a request that reads from the control plane. Call it after taking all parameters.
+func (x *exchange) adminRead() (Admin, error) {
 	if err := x.plain(); err != nil {
 		return nil, err
 	}
@@ -18,7 +18,7 @@ func (x *exchange) look() (Admin, error) {
 }
 
 func (s *Server) getProblems(x *exchange) error {
-	admin, err := x.look()
+	admin, err := x.adminRead()
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func (s *Server) getProblems(x *exchange) error {
 }
 
 func (s *Server) getOperations(x *exchange) error {
-	admin, err := x.look()
+	admin, err := x.adminRead()
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (s *Server) getOperation(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	admin, err := x.look()
+	admin, err := x.adminRead()
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (s *Server) getEvents(x *exchange) error {
 			return invalid("query: wait: want a duration like 5s, at most " + kv.RequestTimeoutMax.String())
 		}
 	}
-	admin, err := x.look()
+	admin, err := x.adminRead()
 	if err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (x *exchange) awaitEvents(admin Admin, after uint64, limit int, wait time.D
 
 // noteBackup serves POST /v1/backups.
 func (s *Server) noteBackup(x *exchange) error {
-	admin, err := x.look()
+	admin, err := x.adminRead()
 	if err != nil {
 		return err
 	}

@@ -164,7 +164,7 @@ func (q *query) readOptions() (kv.ReadOptions, error) {
 	if len(q.params) == 0 {
 		return kv.ReadOptions{Consistency: kv.Linearizable}, nil
 	}
-	var in readWords
+	var in readFields
 	in.consistency, in.hasConsistency = q.take("consistency")
 	in.maxStaleness, in.hasMaxStaleness = q.take("max_staleness")
 	in.at, in.hasAt = q.take("at")
@@ -172,13 +172,13 @@ func (q *query) readOptions() (kv.ReadOptions, error) {
 	return in.options()
 }
 
-// readWords are the words of a read's qualification, from a URL or from JSON.
-type readWords struct {
+// readFields are the words of a read's qualification, from a URL or from JSON.
+type readFields struct {
 	consistency, maxStaleness, at, minVersion             string
 	hasConsistency, hasMaxStaleness, hasAt, hasMinVersion bool
 }
 
-func (in *readWords) options() (kv.ReadOptions, error) {
+func (in *readFields) options() (kv.ReadOptions, error) {
 	o := kv.ReadOptions{Consistency: kv.Linearizable}
 	if in.hasConsistency {
 		o.Consistency = kv.Consistency(in.consistency)

@@ -9,8 +9,8 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// writeTerms returns what the headers say about a write: its Idempotency-Key and its fences.
-func (x *exchange) writeTerms(body []byte) (w gateway.Write, err error) {
+// writeOptions returns what the headers say about a write: its Idempotency-Key and its fences.
+func (x *exchange) writeOptions(body []byte) (w gateway.Write, err error) {
 	w.Fences, w.BadFences = x.fences()
 	key, ok, err := x.header("Idempotency-Key")
 	if err != nil || !ok {

@@ -140,7 +140,7 @@ func (e *endpoint) serve(x *exchange, started time.Time) {
 	if x.method == http.MethodOptions && x.preflight(e) {
 		return
 	}
-	shared := x.share(m)
+	shared := x.allowCrossOrigin(m)
 	if m == nil {
 		p := refusal(codeMethodNotAllowed, "this route takes "+e.allow)
 		p.allow = e.allow

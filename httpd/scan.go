@@ -21,16 +21,16 @@ const (
 // the body, too.
 const headerValueMax = 1 << 10
 
-// rangeWords are the words that name a range, from a URL or from JSON. A nil
+// rangeFields are the words that name a range, from a URL or from JSON. A nil
 // slice was not given; keys are within their limits.
-type rangeWords struct {
+type rangeFields struct {
 	prefix, start, end, delimiter []byte
 	hasPrefix, hasStart, hasEnd   bool
 	hasDelimiter                  bool
 }
 
 // bounds returns the range that they name.
-func (w *rangeWords) bounds() (start, end []byte, err error) {
+func (w *rangeFields) bounds() (start, end []byte, err error) {
 	if !w.hasPrefix {
 		if w.hasEnd && len(w.end) == 0 {
 			return nil, nil, invalid("end: leave it out where there is no bound")
@@ -44,7 +44,7 @@ func (w *rangeWords) bounds() (start, end []byte, err error) {
 }
 
 // scanRequest makes a scan of them.
-func (w *rangeWords) scanRequest() (kv.ScanRequest, error) {
+func (w *rangeFields) scanRequest() (kv.ScanRequest, error) {
 	var req kv.ScanRequest
 	var err error
 	if req.Start, req.End, err = w.bounds(); err != nil {
@@ -59,8 +59,8 @@ func (w *rangeWords) scanRequest() (kv.ScanRequest, error) {
 	return req, nil
 }
 
-// rangeWords takes the parameters of a range.
-func (q *query) rangeWords() (w rangeWords, err error) {
+// rangeFields takes the parameters of a range.
+func (q *query) rangeFields() (w rangeFields, err error) {
 	encoded, err := q.encoded()
 	if err != nil {
 		return w, err
@@ -77,11 +77,11 @@ func (q *query) rangeWords() (w rangeWords, err error) {
 
 // scanParams takes the parameters of a scan. The limit is 0 if none was given.
 func (q *query) scanParams() (rq rangeQuery, err error) {
-	w, err := q.rangeWords()
+	w, err := q.rangeFields()
 	if err != nil {
 		return rq, err
 	}
-	encoded, _ := q.encoded() // rangeWords refused a bad one
+	encoded, _ := q.encoded() // rangeFields refused a bad one
 	if w.delimiter, w.hasDelimiter, err = q.bytes("delimiter", encoded); err != nil {
 		return rq, err
 	}

@@ -74,7 +74,7 @@ func summarize(shards []kv.ShardInfo, nodes []kv.NodeInfo, replicationFactor, to
 	order := make([]ranked, len(shards))
 	for i := range shards {
 		sh := &shards[i]
-		answering, voters := living(sh, alive)
+		answering, voters := countVoters(sh, alive)
 		sum.Keys += sh.Keys
 		sum.FewestReplicas = min(sum.FewestReplicas, answering)
 		urgency := 0
@@ -104,8 +104,8 @@ func summarize(shards []kv.ShardInfo, nodes []kv.NodeInfo, replicationFactor, to
 	return chosen, sum
 }
 
-// living returns how many voters a shard has, and how many of them answer.
-func living(sh *kv.ShardInfo, alive map[kv.NodeID]bool) (living, voters int) {
+// countVoters returns how many voters a shard has, and how many of them answer.
+func countVoters(sh *kv.ShardInfo, alive map[kv.NodeID]bool) (living, voters int) {
 	failed := map[kv.NodeID]bool{}
 	for _, r := range sh.Replicas {
 		if r.Failure != "" {

@@ -9,11 +9,11 @@ import (
 
 // spans takes any number of keys and prefixes, or a start and an end. The ranges do not overlap.
 func (q *query) spans() ([]kv.Span, error) {
-	w, err := q.rangeWords()
+	w, err := q.rangeFields()
 	if err != nil {
 		return nil, err
 	}
-	encoded, _ := q.encoded() // rangeWords refused a bad one
+	encoded, _ := q.encoded() // rangeFields refused a bad one
 	var all []kv.Span
 	for text, more := q.takeNext("key"); more; text, more = q.takeNext("key") {
 		key, err := keyBytes(text, encoded)
@@ -42,12 +42,12 @@ func (q *query) spans() ([]kv.Span, error) {
 		}
 		all = append(all, kv.Span{Start: prefix, End: kv.PrefixEnd(prefix)})
 	}
-	return apart(all), nil
+	return outermost(all), nil
 }
 
-// apart leaves out the ranges that others contain. Each is that of a key or a prefix, so two of them have
+// outermost leaves out the ranges that others contain. Each is that of a key or a prefix, so two of them have
 // nothing in common otherwise.
-func apart(all []kv.Span) []kv.Span {
+func outermost(all []kv.Span) []kv.Span {
 	contains := func(a, b kv.Span) bool {
 		return bytes.Compare(a.Start, b.Start) <= 0 && (len(a.End) == 0 || len(b.End) > 0 && bytes.Compare(b.End, a.End) <= 0)
 	}

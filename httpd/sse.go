@@ -35,9 +35,9 @@ func (x *exchange) failAsEvent(p *problem) bool {
 	return true
 }
 
-// proven holds back a watch's first answer until a second one shows that its cursor has not expired.
+// withValidCursor holds back a watch's first answer until a second one shows that its cursor has not expired.
 // Otherwise a browser would get 200 and the error, and connect again for ever.
-func proven(answers iter.Seq2[kv.Changes, error]) iter.Seq2[kv.Changes, error] {
+func withValidCursor(answers iter.Seq2[kv.Changes, error]) iter.Seq2[kv.Changes, error] {
 	return func(yield func(kv.Changes, error) bool) {
 		var first kv.Changes
 		n := 0

@@ -58,9 +58,9 @@ func (s *Server) getTerraform(x *exchange) error {
 	state := reading.Item.Value
 	if len(state) == kv.ValueBytesMax {
 		// A write may come between two reads. A transaction reads both parts at one moment.
-		var terms gateway.Write
-		terms.Fences, terms.BadFences = x.fences()
-		written, err := x.gate.Txn(&kvpb.Txn{Then: []*kvpb.Op{getOp(t.first), getOp(t.more)}}, terms)
+		var options gateway.Write
+		options.Fences, options.BadFences = x.fences()
+		written, err := x.gate.Txn(&kvpb.Txn{Then: []*kvpb.Op{getOp(t.first), getOp(t.more)}}, options)
 		if err != nil {
 			return err
 		}
@@ -181,11 +181,11 @@ func (t *terraformState) write(guard *kvpb.Guard, ops ...*kvpb.Op) (*terraformHo
 		txn.Guards = []*kvpb.Guard{guard}
 		txn.Otherwise = []*kvpb.Op{getOp(t.lock), getOp(t.holder)}
 	}
-	terms, err := t.x.writeTerms(t.body)
+	options, err := t.x.writeOptions(t.body)
 	if err != nil {
 		return nil, err
 	}
-	written, err := t.x.gate.Txn(txn, terms)
+	written, err := t.x.gate.Txn(txn, options)
 	if written.Replayed {
 		t.x.w.Header()[headerReplayed] = headerTrue
 	}

@@ -60,11 +60,11 @@ func (s *Server) runTxn(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	terms, err := x.writeTerms(body)
+	options, err := x.writeOptions(body)
 	if err != nil {
 		return err
 	}
-	written, err := x.gate.Txn(txn, terms)
+	written, err := x.gate.Txn(txn, options)
 	if err != nil {
 		return err
 	}

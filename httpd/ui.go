@@ -67,7 +67,7 @@ func (x *exchange) welcome() error {
 
 // replyFile answers with a file of the console, or 304 if the browser has it.
 func (x *exchange) replyFile(f console.File) error {
-	policy := console.Policy(x.connectable())
+	policy := console.Policy(x.connectSources())
 	sum := sha256.Sum256(append([]byte(policy), f.Body...)) // with the policy, which changes with the nodes
 	tag := `"` + hex.EncodeToString(sum[:12]) + `"`
 	h := x.w.Header()
@@ -87,10 +87,10 @@ func (x *exchange) replyFile(f console.File) error {
 	return nil
 }
 
-// connectable returns the origins to which the console may connect beside its own: those of
+// connectSources returns the origins to which the console may connect beside its own: those of
 // all nodes if it was loaded from one of them. Behind a proxy it has the proxy alone, and
 // the nodes' addresses stay unknown to clients without a token.
-func (x *exchange) connectable() []string {
+func (x *exchange) connectSources() []string {
 	o := x.s.origins
 	nodes := o.read(x.r.Context(), x.s.opts.Cluster).origins // anew: nodes may have joined
 	if !slices.Contains(nodes, o.plainOrigin(o.scheme+x.r.Host)) {

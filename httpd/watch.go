@@ -244,7 +244,7 @@ func (w *watching) follow() error {
 	x := w.x
 	answers := x.gate.Watch(w.WatchRequest)
 	if w.events && w.resumed && !w.initial {
-		answers = proven(answers)
+		answers = withValidCursor(answers)
 	}
 	for got, err := range answers {
 		if err != nil {

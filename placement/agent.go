@@ -37,7 +37,7 @@ type agent struct {
 	control func(context.Context, *metapb.ControlRequest) (*metapb.ControlAnswer, error)
 	states  atomic.Pointer[[]ReplicaState] // as last reported
 
-	visitors
+	nonMembers
 	once *onceLog // of enter, then of speak
 	// registered reports whether the leader has recorded this node as it is now. It is false
 	// after each start, because the node may have a new address that the replayed state lacks.
@@ -49,10 +49,10 @@ type agent struct {
 	relay relay // of speak
 }
 
-// visitors are the nodes that have come to this one without being members of its cluster.
-type visitors struct {
-	introductions introductions
-	callers       callers
+// nonMembers are the nodes that have come to this one without being members of its cluster.
+type nonMembers struct {
+	introductions recentProbers
+	callers       foreignDialers
 }
 
 // follow keeps what this node hosts in step with the meta state: it learns
@@ -74,7 +74,7 @@ func (a *agent) follow(ctx context.Context) {
 		}
 		pending := a.createAssigned(ctx, state, once)
 		if err := a.learnLevel(state); err != nil {
-			once.say("cannot store the cluster's level", err.Error())
+			once.report("cannot store the cluster's level", err.Error())
 			pending = true
 		}
 		var retry <-chan time.Time
@@ -121,13 +121,13 @@ func assignment(h *metapb.Shard, node kv.NodeID) (ReplicaSpec, bool) {
 	return spec, true
 }
 
-// speak registers with the meta leader and reports to it, once per
+// reportLoop registers with the meta leader and reports to it, once per
 // plan.ReportEvery. It returns only with a fatal error or the context's.
-func (a *agent) speak(ctx context.Context) error {
+func (a *agent) reportLoop(ctx context.Context) error {
 	timer := time.NewTimer(plan.ReportEvery)
 	defer timer.Stop()
 	for {
-		if err := a.speakOnce(ctx); err != nil {
+		if err := a.registerAndReport(ctx); err != nil {
 			return err
 		}
 		wait := plan.ReportEvery
@@ -151,7 +151,7 @@ func (a *agent) speak(ctx context.Context) error {
 // nudgeRest is also the minimum interval between reports.
 const nudgeRest = 20 * time.Millisecond
 
-func (a *agent) speakOnce(ctx context.Context) error {
+func (a *agent) registerAndReport(ctx context.Context) error {
 	if recorded := a.machine.State().Node(a.self); recorded != nil && recorded.PeerAddress != a.opts.Self.PeerAddress {
 		a.registered = false // a copy of this node has registered, before it was refused
 	}
@@ -164,13 +164,13 @@ func (a *agent) speakOnce(ctx context.Context) error {
 		case errors.As(err, &fatal):
 			return fatal
 		case err != nil:
-			a.once.say("not registered with the meta leader yet", err.Error())
+			a.once.report("not registered with the meta leader yet", err.Error())
 		default:
 			a.registered = true
 		}
 	}
 	if err := a.report(ctx); err != nil && ctx.Err() == nil {
-		a.once.say("cannot report to the meta leader", err.Error())
+		a.once.report("cannot report to the meta leader", err.Error())
 	} else {
 		a.once.forget("cannot report to the meta leader")
 	}
@@ -239,7 +239,7 @@ func (a *agent) reportOf(states []ReplicaState) *metapb.NodeReport {
 			out.Problems = append(out.Problems, replicaProblem(&p))
 		}
 	}
-	if p := a.callersProblem(); p != nil {
+	if p := a.foreignDialersProblem(); p != nil {
 		out.Problems = append(out.Problems, p)
 	}
 	for _, s := range states {
@@ -287,7 +287,7 @@ func (a *agent) onReport(from kv.NodeID, req []byte, reply func([]byte, error)) 
 	}
 	if report.Via == uint64(a.self) {
 		if !a.meta.IsLeader() {
-			a.passOn(report, reply)
+			a.relayReport(report, reply)
 			return
 		}
 		report.Via = 0 // it has found the leader
@@ -333,10 +333,10 @@ func (a *agent) onAdmin(_ kv.NodeID, req []byte, reply func([]byte, error)) {
 			answer.Summary, err = a.summary()
 		case *metapb.AdminRequest_Transfer:
 			err = a.replicas.Transfer(ctx, kv.ShardID(body.Transfer.GetShard()), kv.NodeID(body.Transfer.GetTo()))
-			a.nudge()
+			a.reportNow()
 		case *metapb.AdminRequest_Shard:
 			answer, err = doShard(ctx, a.opts.Actions, a.replicas, body.Shard)
-			a.nudge()
+			a.reportNow()
 		case *metapb.AdminRequest_Control:
 			answer.Control, err = a.control(ctx, body.Control)
 		default:
@@ -349,8 +349,8 @@ func (a *agent) onAdmin(_ kv.NodeID, req []byte, reply func([]byte, error)) {
 	})
 }
 
-// nudge makes this node report at once instead of at its next turn.
-func (a *agent) nudge() {
+// reportNow makes this node report at once instead of at its next turn.
+func (a *agent) reportNow() {
 	select {
 	case a.nudged <- struct{}{}:
 	default:

@@ -90,8 +90,8 @@ func (a *agent) nextRelay(leader kv.NodeID) kv.NodeID {
 	return others[(slices.Index(others, a.relay.tried)+1)%len(others)]
 }
 
-// passOn sends another node's report to the leader, if one is known here.
-func (a *agent) passOn(report *metapb.NodeReport, reply func([]byte, error)) {
+// relayReport sends another node's report to the leader, if one is known here.
+func (a *agent) relayReport(report *metapb.NodeReport, reply func([]byte, error)) {
 	leader := a.meta.Leader()
 	if leader == 0 || leader == a.self || uint64(leader) == report.Node {
 		reply(proto.Marshal(&metapb.ReportAnswer{}))

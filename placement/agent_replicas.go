@@ -51,18 +51,18 @@ func (a *agent) createAssigned(ctx context.Context, state *meta.State, once *onc
 		subject := "cannot create the replica of shard " + spec.ID.Shard.String()
 		if err != nil {
 			pending = true
-			once.say(subject, err.Error())
+			once.report(subject, err.Error())
 			continue
 		}
 		once.forget(subject)
-		a.nudge()
+		a.reportNow()
 		a.log.Info("created a replica", "shard", uint64(spec.ID.Shard), "members", len(spec.Members))
 	}
 	return pending
 }
 
-// tidy destroys replicas that their shards have removed, once per tick.
-func (a *agent) tidy(ctx context.Context) {
+// destroyRemoved destroys replicas that their shards have removed, once per tick.
+func (a *agent) destroyRemoved(ctx context.Context) {
 	once := newOnceLog(a.log)
 	ticker := time.NewTicker(plan.Tick)
 	defer ticker.Stop()
@@ -103,11 +103,11 @@ func (a *agent) destroyStrays(ctx context.Context, states []ReplicaState, once *
 		}
 		subject := "cannot destroy the replica of shard " + id.Shard.String()
 		if err != nil {
-			once.say(subject, err.Error())
+			once.report(subject, err.Error())
 			continue
 		}
 		once.forget(subject)
-		a.nudge()
+		a.reportNow()
 		a.log.Info("destroyed a replica that its shard had removed", "replica", id.String())
 	}
 }
@@ -176,15 +176,15 @@ func isMember(members []kv.Member, id kv.ServerID) bool {
 // if the shard no longer exists.
 func (a *agent) destroy(ctx context.Context, state *meta.State, id kv.ServerID) error {
 	if state.Retired(id.Shard) == nil {
-		if err := a.confirmParted(ctx, state.Shard(id.Shard).Current, id); err != nil {
+		if err := a.confirmRemoved(ctx, state.Shard(id.Shard).Current, id); err != nil {
 			return err
 		}
 	}
 	return a.opts.Actions.Destroy(ctx, id)
 }
 
-// confirmParted asks the shard's nodes until the one that leads it answers.
-func (a *agent) confirmParted(ctx context.Context, d *kvpb.ShardDescriptor, id kv.ServerID) error {
+// confirmRemoved asks the shard's nodes until the one that leads it answers.
+func (a *agent) confirmRemoved(ctx context.Context, d *kvpb.ShardDescriptor, id kv.ServerID) error {
 	last := kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "shard %s has no replica to ask", id.Shard)
 	req := &metapb.ShardRequest{Action: metapb.ShardAction_SHARD_MEMBERS, Shard: uint64(id.Shard)}
 	for _, r := range d.Replicas {

@@ -58,7 +58,7 @@ func New(o Options) (*Control, error) {
 	}
 	l := &loop{
 		machine: o.Machine, meta: o.Meta, replicas: o.Replicas, peers: o.Peers, self: a.self, tracker: tracker,
-		actions: o.Actions, nudge: a.nudge, events: events, hooks: o.Hooks, now: o.Now, log: o.Logger, finished: make(chan struct{}, 1),
+		actions: o.Actions, nudge: a.reportNow, events: events, hooks: o.Hooks, now: o.Now, log: o.Logger, finished: make(chan struct{}, 1),
 		running: map[plan.Key]plan.Step{}, retry: map[plan.Key]attempt{}, moving: map[kv.ShardID]handover{},
 	}
 	c := &Control{
@@ -111,10 +111,10 @@ func (c *Control) run(ctx context.Context) {
 	close(c.joined)
 	c.wg.Go(func() { c.loop.run(ctx) })
 	c.wg.Go(func() { c.agent.follow(ctx) })
-	c.wg.Go(func() { c.agent.tidy(ctx) })
-	c.wg.Go(func() { c.watchOccupants(ctx) })
+	c.wg.Go(func() { c.agent.destroyRemoved(ctx) })
+	c.wg.Go(func() { c.findForeignNodes(ctx) })
 	c.wg.Go(func() { c.agent.leaveFirstLevel(ctx) })
-	c.fail(ctx, c.agent.speak(ctx))
+	c.fail(ctx, c.agent.reportLoop(ctx))
 }
 
 // fail sends a fatal error to Failed.

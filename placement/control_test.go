@@ -421,11 +421,11 @@ func TestStepsAfterAClockWasSetBack(t *testing.T) {
 		running: map[plan.Key]plan.Step{}, retry: map[plan.Key]attempt{}, log: slog.New(&logSink{}),
 		now: func() time.Time { return now }, tracker: newTracker(Hooks{}),
 	}
-	l.notice(now)
+	l.handleClockStep(now)
 	now = now.Add(time.Hour)
 	l.ended(plan.Step{Kind: plan.StepAddReplica, Shard: 2}, errDown, false)
 	now = now.Add(-time.Hour + time.Second)
-	l.notice(now)
+	l.handleClockStep(now)
 	if len(l.retry) > 0 {
 		t.Errorf("steps wait: %v", l.retry)
 	}

@@ -45,7 +45,7 @@ func (a *agent) enter(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		a.once.say("not in a cluster yet", err.Error())
+		a.once.report("not in a cluster yet", err.Error())
 		if err := pause(ctx, wait); err != nil {
 			return err
 		}
@@ -65,12 +65,12 @@ func (a *agent) enterOnce(ctx context.Context) (done bool, err error) {
 	case begun:
 		return a.resumeFounding(ctx)
 	}
-	alone, err := a.byItself()
+	alone, err := a.isSingleNode()
 	if err != nil {
 		return false, err
 	}
 	if alone {
-		return a.foundUnlessCalled(ctx)
+		return a.foundUnlessDialed(ctx)
 	}
 	seen := a.probe(ctx)
 	other, err := seen.cluster()
@@ -83,15 +83,15 @@ func (a *agent) enterOnce(ctx context.Context) (done bool, err error) {
 	if err := a.mayFound(seen); err != nil {
 		return false, err
 	}
-	return a.foundUnlessCalled(ctx)
+	return a.foundUnlessDialed(ctx)
 }
 
 func (a *agent) metaServer() kv.ServerID {
 	return kv.ServerID{Node: a.self, Shard: kv.MetaShard, Incarnation: meta.FirstMetaIncarnation}
 }
 
-// byItself reports whether the flags ask for a cluster of this node alone.
-func (a *agent) byItself() (bool, error) {
+// isSingleNode reports whether the flags ask for a cluster of this node alone.
+func (a *agent) isSingleNode() (bool, error) {
 	others := 0
 	for _, address := range a.opts.Join {
 		if address != a.opts.Self.PeerAddress {
@@ -147,7 +147,7 @@ func (a *agent) resumeFounding(ctx context.Context) (bool, error) {
 	if a.machine.State().ClusterID() != "" {
 		return a.found(ctx)
 	}
-	if alone, err := a.byItself(); err != nil {
+	if alone, err := a.isSingleNode(); err != nil {
 		return false, err
 	} else if alone {
 		return a.found(ctx)

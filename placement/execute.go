@@ -137,13 +137,13 @@ func (l *loop) split(ctx context.Context, step plan.Step) error {
 	if s.ByLoad {
 		rest = hotRest
 	}
-	l.restUntil(plan.SplitKey(step.Shard), l.now().Add(rest))
+	l.postpone(plan.SplitKey(step.Shard), l.now().Add(rest))
 	return l.command(ctx, &metapb.Command{Body: &metapb.Command_EndSplit{
 		EndSplit: &metapb.EndSplit{Shard: s.Shard, Child: s.Child, Error: shorten(kv.AsError(err).Detail)}}})
 }
 
-// restUntil postpones the steps with a key until t.
-func (l *loop) restUntil(key plan.Key, t time.Time) {
+// postpone postpones the steps with a key until t.
+func (l *loop) postpone(key plan.Key, t time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.retry[key] = attempt{notBefore: t}
@@ -187,7 +187,7 @@ func doShard(ctx context.Context, actions Actions, replicas Replicas, in *metapb
 	case metapb.ShardAction_SHARD_REMOVE:
 		err = actions.Remove(ctx, shard, server)
 	case metapb.ShardAction_SHARD_MEMBERS:
-		err = tellMembers(ctx, actions, shard, answer)
+		err = changeMembers(ctx, actions, shard, answer)
 	case metapb.ShardAction_SHARD_SPLIT:
 		err = actions.Split(ctx, SplitOrder{Shard: shard, Generation: in.Generation, Child: kv.ShardID(in.Other), Key: in.Key, ByLoad: in.ByLoad})
 	case metapb.ShardAction_SHARD_FREEZE:
@@ -211,7 +211,7 @@ func doShard(ctx context.Context, actions Actions, replicas Replicas, in *metapb
 	return answer, nil
 }
 
-func tellMembers(ctx context.Context, actions Actions, shard kv.ShardID, answer *metapb.AdminAnswer) error {
+func changeMembers(ctx context.Context, actions Actions, shard kv.ShardID, answer *metapb.AdminAnswer) error {
 	members, index, err := actions.Members(ctx, shard)
 	answer.Index, answer.Members = index, kv.DescribeMembers(members)
 	return err

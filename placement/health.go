@@ -23,12 +23,12 @@ type tracker struct {
 	mu      sync.Mutex
 	leading bool
 	since   time.Time // when this node began to lead
-	nodes   map[kv.NodeID]*heard
+	nodes   map[kv.NodeID]*nodeRecord
 	leads   map[kv.ShardID]plan.Lead
 	dark    map[kv.ShardID]time.Time // since when no leader has served a shard
 }
 
-type heard struct {
+type nodeRecord struct {
 	report     *metapb.NodeReport
 	lastSeen   time.Time
 	firstKnown time.Time
@@ -46,7 +46,7 @@ type heard struct {
 }
 
 func newTracker(hooks Hooks) *tracker {
-	return &tracker{hooks: hooks, news: make(chan struct{}, 1), nodes: map[kv.NodeID]*heard{},
+	return &tracker{hooks: hooks, news: make(chan struct{}, 1), nodes: map[kv.NodeID]*nodeRecord{},
 		leads: map[kv.ShardID]plan.Lead{}, dark: map[kv.ShardID]time.Time{}}
 }
 
@@ -72,7 +72,7 @@ func (t *tracker) take(report *metapb.NodeReport, now time.Time) {
 		return
 	}
 	node := kv.NodeID(report.Node)
-	h := t.heardLocked(node, now)
+	h := t.recordLocked(node, now)
 	if !h.lastSeen.IsZero() && now.Sub(h.lastSeen) >= plan.DeadAfter {
 		h.dead, h.streak = true, 0
 	}
@@ -132,7 +132,7 @@ func frozenSince(known time.Time, r *metapb.ReplicaReport, now time.Time) time.T
 }
 
 // takeFailures records since when replicas on the node have been stopped.
-func (h *heard) takeFailures(now time.Time) {
+func (h *nodeRecord) takeFailures(now time.Time) {
 	var failed map[kv.ShardID]time.Time // stays nil nearly always
 	for _, r := range h.report.Replicas {
 		if r.Failure == "" {
@@ -151,7 +151,7 @@ func (h *heard) takeFailures(now time.Time) {
 }
 
 // health returns what the planner needs to know about the node.
-func (h *heard) health(liveness plan.Liveness, now time.Time) plan.Health {
+func (h *nodeRecord) health(liveness plan.Liveness, now time.Time) plan.Health {
 	out := plan.Health{Liveness: liveness, LastSeen: h.lastSeen, Report: h.report, FailedSince: h.failed, SilentFor: now.Sub(h.firstKnown)}
 	if !h.lastSeen.IsZero() {
 		out.SilentFor = now.Sub(h.lastSeen)
@@ -180,10 +180,10 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-func (t *tracker) heardLocked(node kv.NodeID, now time.Time) *heard {
+func (t *tracker) recordLocked(node kv.NodeID, now time.Time) *nodeRecord {
 	h := t.nodes[node]
 	if h == nil {
-		h = &heard{firstKnown: now}
+		h = &nodeRecord{firstKnown: now}
 		t.nodes[node] = h
 	}
 	return h
@@ -201,8 +201,8 @@ func (t *tracker) view(state *meta.State, now time.Time) (map[kv.NodeID]plan.Hea
 	health := make(map[kv.NodeID]plan.Health, len(state.Nodes()))
 	for _, n := range state.Members() {
 		node := kv.NodeID(n.Id)
-		h := t.heardLocked(node, now)
-		liveness := h.judge(now)
+		h := t.recordLocked(node, now)
+		liveness := h.liveness(now)
 		if liveness != h.told {
 			was := h.told
 			h.told = liveness
@@ -215,12 +215,12 @@ func (t *tracker) view(state *meta.State, now time.Time) (map[kv.NodeID]plan.Hea
 		}
 		health[node] = h.health(liveness, now)
 	}
-	t.blameLocked(health, now)
+	t.findBadLinksLocked(health, now)
 	return health, maps.Clone(t.leads), true
 }
 
-// blameLocked sets which nodes are badly linked.
-func (t *tracker) blameLocked(health map[kv.NodeID]plan.Health, now time.Time) {
+// findBadLinksLocked sets which nodes are badly linked.
+func (t *tracker) findBadLinksLocked(health map[kv.NodeID]plan.Health, now time.Time) {
 	blamed := plan.BlamedLinks(health)
 	for node, out := range health {
 		h := t.nodes[node]
@@ -258,9 +258,9 @@ func (t *tracker) unserved(state *meta.State, now time.Time) (time.Duration, map
 	return now.Sub(t.since), maps.Clone(dark)
 }
 
-// judge decides whether the node is alive. One late report makes it dead and several in a row bring
+// liveness decides whether the node is alive. One late report makes it dead and several in a row bring
 // it back, so a node that flaps stays dead.
-func (h *heard) judge(now time.Time) plan.Liveness {
+func (h *nodeRecord) liveness(now time.Time) plan.Liveness {
 	if h.lastSeen.IsZero() {
 		if now.Sub(h.firstKnown) < plan.DeadAfter {
 			return plan.Unheard

@@ -28,7 +28,7 @@ func (a *agent) leaveFirstLevel(ctx context.Context) {
 	for a.machine.State().Level() == kv.Level1 {
 		if a.meta.IsLeader() {
 			if err := a.raiseFirstLevel(ctx); err != nil && ctx.Err() == nil {
-				once.say("cannot raise the cluster's level", err.Error())
+				once.report("cannot raise the cluster's level", err.Error())
 			}
 		}
 		if pause(ctx, plan.Tick) != nil {

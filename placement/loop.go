@@ -136,7 +136,7 @@ func (l *loop) round(ctx context.Context) {
 
 func (l *loop) input() (plan.Input, bool) {
 	now, state := l.now(), l.machine.State()
-	l.notice(now)
+	l.handleClockStep(now)
 	status, ok := l.meta.Status()
 	if !ok {
 		return plan.Input{}, false
@@ -180,9 +180,9 @@ func (l *loop) input() (plan.Input, bool) {
 	return in, true
 }
 
-// notice forgets what is dated by a clock that has been set back since: steps would wait until the
+// handleClockStep forgets what is dated by a clock that has been set back since: steps would wait until the
 // clock is there again. Times with a monotonic reading never go back; those of the simulator have none.
-func (l *loop) notice(now time.Time) {
+func (l *loop) handleClockStep(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Before(l.latest) {

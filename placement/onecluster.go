@@ -28,8 +28,8 @@ const (
 	problemSecondCluster = "second-cluster"
 )
 
-// callers are the members of another cluster that have dialled this node's address for one of their own.
-type callers struct {
+// foreignDialers are the members of another cluster that have dialled this node's address for one of their own.
+type foreignDialers struct {
 	mu        sync.Mutex
 	cluster   string
 	addresses []string
@@ -52,14 +52,14 @@ func (c *Control) Misdialled(cluster, callerAddress string) {
 }
 
 // get returns the callers' cluster, "" if there was no caller, their addresses, and the time of the last dial.
-func (c *callers) get() (cluster string, addresses []string, last time.Time) {
+func (c *foreignDialers) get() (cluster string, addresses []string, last time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cluster, slices.Clone(c.addresses), c.last
 }
 
-// foundUnlessCalled founds a cluster, unless this node's address belongs to one: then its disk was replaced.
-func (a *agent) foundUnlessCalled(ctx context.Context) (bool, error) {
+// foundUnlessDialed founds a cluster, unless this node's address belongs to one: then its disk was replaced.
+func (a *agent) foundUnlessDialed(ctx context.Context) (bool, error) {
 	cluster, _, _ := a.callers.get()
 	for until := a.now().Add(listenFirst); cluster == "" && a.opts.Expect <= 1 && a.now().Before(until); cluster, _, _ = a.callers.get() {
 		if err := pause(ctx, listenFirst/15); err != nil {
@@ -69,13 +69,13 @@ func (a *agent) foundUnlessCalled(ctx context.Context) (bool, error) {
 	if cluster == "" {
 		return a.found(ctx)
 	}
-	a.once.say("joining instead of founding a cluster", fmt.Sprintf("cluster %s has a node at this address. "+
+	a.once.report("joining instead of founding a cluster", fmt.Sprintf("cluster %s has a node at this address. "+
 		"For a separate cluster, use another peer address, or stop that cluster's nodes and start this one again", cluster))
 	return a.join(ctx, cluster)
 }
 
-// callersProblem reports that another cluster takes this node's address for its own, nil if none does.
-func (a *agent) callersProblem() *metapb.Problem {
+// foreignDialersProblem reports that another cluster takes this node's address for its own, nil if none does.
+func (a *agent) foreignDialersProblem() *metapb.Problem {
 	cluster, addresses, last := a.callers.get()
 	if own := a.identity.ClusterID(); cluster == "" || cluster == own || own == "" || a.now().Sub(last) > callersFresh {
 		return nil
@@ -85,8 +85,8 @@ func (a *agent) callersProblem() *metapb.Problem {
 		Help:    "keep clients to one of the clusters; stop the other one, or remove its node at this address there"}
 }
 
-// watchOccupants finds other clusters at the addresses of dead nodes, while this node leads the meta shard.
-func (c *Control) watchOccupants(ctx context.Context) {
+// findForeignNodes finds other clusters at the addresses of dead nodes, while this node leads the meta shard.
+func (c *Control) findForeignNodes(ctx context.Context) {
 	a := c.agent
 	for pause(ctx, occupantsEvery) == nil {
 		state := a.machine.State()
@@ -99,7 +99,7 @@ func (c *Control) watchOccupants(ctx context.Context) {
 				continue
 			}
 			dials.Go(func() {
-				if p := a.occupantProblem(ctx, n); p != nil {
+				if p := a.foreignNodeProblem(ctx, n); p != nil {
 					mu.Lock()
 					defer mu.Unlock()
 					found = append(found, p)
@@ -112,8 +112,8 @@ func (c *Control) watchOccupants(ctx context.Context) {
 	}
 }
 
-// occupantProblem reports that a node of another cluster runs at a member's address, nil if none does.
-func (a *agent) occupantProblem(ctx context.Context, member *metapb.Node) *metapb.Problem {
+// foreignNodeProblem reports that a node of another cluster runs at a member's address, nil if none does.
+func (a *agent) foreignNodeProblem(ctx context.Context, member *metapb.Node) *metapb.Problem {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	req, err := proto.Marshal(&metapb.Introduction{Node: uint64(a.self)}) // a cluster id would confuse a node that joins elsewhere

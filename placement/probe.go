@@ -24,35 +24,35 @@ const (
 	introductionFresh = probeTimeout + 2*enterPauseLast
 )
 
-// introductions remembers the nodes that probed this one recently. Founding also counts nodes
+// recentProbers remembers the nodes that probed this one recently. Founding also counts nodes
 // that are not in the list of join addresses.
-type introductions struct {
+type recentProbers struct {
 	mu   sync.Mutex
-	seen map[kv.NodeID]introduced
+	seen map[kv.NodeID]prober
 }
 
-type introduced struct {
+type prober struct {
 	intro *metapb.Introduction
 	at    time.Time
 }
 
-func (i *introductions) add(intro *metapb.Introduction, now time.Time) {
+func (i *recentProbers) add(intro *metapb.Introduction, now time.Time) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.seen == nil {
-		i.seen = map[kv.NodeID]introduced{}
+		i.seen = map[kv.NodeID]prober{}
 	}
 	i.pruneLocked(now)
 	if len(i.seen) < introductionsMax {
-		i.seen[kv.NodeID(intro.Node)] = introduced{intro: intro, at: now}
+		i.seen[kv.NodeID(intro.Node)] = prober{intro: intro, at: now}
 	}
 }
 
-func (i *introductions) pruneLocked(now time.Time) {
-	maps.DeleteFunc(i.seen, func(_ kv.NodeID, e introduced) bool { return now.Sub(e.at) > introductionFresh })
+func (i *recentProbers) pruneLocked(now time.Time) {
+	maps.DeleteFunc(i.seen, func(_ kv.NodeID, e prober) bool { return now.Sub(e.at) > introductionFresh })
 }
 
-func (i *introductions) fresh(now time.Time) map[kv.NodeID]*metapb.Introduction {
+func (i *recentProbers) fresh(now time.Time) map[kv.NodeID]*metapb.Introduction {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.pruneLocked(now)
@@ -107,7 +107,7 @@ func (p *probed) waiting(why string, args ...any) error {
 func (a *agent) probe(ctx context.Context) *probed {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	req, err := proto.Marshal(a.introduce())
+	req, err := proto.Marshal(a.noteProber())
 	if err != nil {
 		a.log.Error("cannot encode an introduction", "err", err)
 		return &probed{}
@@ -144,7 +144,7 @@ func (a *agent) probe(ctx context.Context) *probed {
 			out.addresses[address] = got.node
 			out.nodes[got.node] = got.intro
 		case address != a.opts.Self.PeerAddress: // a node need not be able to dial itself
-			out.silent = append(out.silent, silence(address, got.err))
+			out.silent = append(out.silent, describeNoResponse(address, got.err))
 		}
 	}
 	delete(out.nodes, a.self)
@@ -152,9 +152,9 @@ func (a *agent) probe(ctx context.Context) *probed {
 	return out
 }
 
-// silence describes why an address did not answer. The text is the same each time: it is logged
+// describeNoResponse describes why an address did not answer. The text is the same each time: it is logged
 // only when it changes.
-func silence(address string, err error) string {
+func describeNoResponse(address string, err error) string {
 	var dial *net.OpError
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -177,8 +177,8 @@ func (a *agent) learn(found map[kv.NodeID]*metapb.Introduction) {
 	a.opts.LearnAddresses(addresses)
 }
 
-// introduce returns this node's introduction.
-func (a *agent) introduce() *metapb.Introduction {
+// noteProber returns this node's introduction.
+func (a *agent) noteProber() *metapb.Introduction {
 	intro := &metapb.Introduction{
 		Node:      uint64(a.self),
 		ClusterId: a.identity.ClusterID(),
@@ -202,5 +202,5 @@ func (a *agent) onProbe(from kv.NodeID, req []byte, reply func([]byte, error)) {
 	if from != a.self {
 		a.introductions.add(&intro, a.now())
 	}
-	reply(proto.Marshal(a.introduce()))
+	reply(proto.Marshal(a.noteProber()))
 }

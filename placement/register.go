@@ -64,7 +64,7 @@ func (a *agent) register(ctx context.Context, cluster string) (*metapb.JoinAnswe
 		case err == nil:
 			reasons = append(reasons, address+" knows no leader of the meta shard")
 			queue = append([]string{answer.LeaderAddress}, queue...)
-		case kv.CodeOf(err) == kv.CodeConflict && a.isStranger(ctx, address):
+		case kv.CodeOf(err) == kv.CodeConflict && a.inOtherCluster(ctx, address):
 			reasons = append(reasons, address+" is not a node of this cluster")
 		case kv.CodeOf(err) == kv.CodeConflict:
 			return nil, fatalf("%s refuses this node: %w", address, err)
@@ -97,17 +97,17 @@ func (a *agent) registerAgain(ctx context.Context, req []byte) (*metapb.JoinAnsw
 	return answer, true
 }
 
-// isStranger reports whether this node is a member of a cluster that the node at an address is not
+// inOtherCluster reports whether this node is a member of a cluster that the node at an address is not
 // known to have been part of. Addresses are given to other machines, so its refusal means nothing. A
 // former fellow that has another cluster has been recovered without this node, which is final.
-func (a *agent) isStranger(ctx context.Context, address string) bool {
+func (a *agent) inOtherCluster(ctx context.Context, address string) bool {
 	own := a.identity.ClusterID()
 	if own == "" {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	req, err := proto.Marshal(a.introduce())
+	req, err := proto.Marshal(a.noteProber())
 	if err != nil {
 		return true
 	}

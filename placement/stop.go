@@ -145,7 +145,7 @@ func (c *stopCheck) shortfall(shard kv.ShardID, voters []kv.ServerID) []string {
 		}
 		var why []string
 		for _, v := range others {
-			if flaw := c.flaw(v, others, committed); flaw != "" {
+			if flaw := c.whyUnreliable(v, others, committed); flaw != "" {
 				why = append(why, "node "+c.state.NodeName(uint64(v.Node))+" "+flaw)
 			}
 		}
@@ -156,8 +156,8 @@ func (c *stopCheck) shortfall(shard kv.ShardID, voters []kv.ServerID) []string {
 	}
 }
 
-// flaw returns why a voter cannot be counted on, "" if it can. It must have the log up to committed.
-func (c *stopCheck) flaw(v kv.ServerID, others []kv.ServerID, committed uint64) string {
+// whyUnreliable returns why a voter cannot be counted on, "" if it can. It must have the log up to committed.
+func (c *stopCheck) whyUnreliable(v kv.ServerID, others []kv.ServerID, committed uint64) string {
 	h := c.now[v.Node]
 	r := replicaIn(h, v.Shard)
 	switch {

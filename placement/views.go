@@ -36,8 +36,8 @@ type views struct {
 	replayed atomic.Bool // the state has caught up with the meta shard since then
 }
 
-// picture is one consistent set of facts to answer from.
-type picture struct {
+// clusterFacts is one consistent set of facts to answer from.
+type clusterFacts struct {
 	state    *meta.State
 	known    bool // the meta leader's summary is in it
 	health   map[kv.NodeID]*metapb.NodeHealth
@@ -48,12 +48,12 @@ type picture struct {
 	leaderOf map[kv.ShardID]kv.NodeID
 }
 
-func (v *views) picture(ctx context.Context) *picture {
+func (v *views) facts(ctx context.Context) *clusterFacts {
 	// The state lives in memory: after a start it is old or empty until the log has been replayed.
 	if !v.replayed.Load() && time.Since(v.started) < replayWithin && v.agent.catchUp(ctx) {
 		v.replayed.Store(true)
 	}
-	p := &picture{
+	p := &clusterFacts{
 		state:    v.agent.machine.State(),
 		health:   map[kv.NodeID]*metapb.NodeHealth{},
 		replicas: map[kv.ShardID]map[kv.NodeID]*metapb.ReplicaReport{},
@@ -81,7 +81,7 @@ func (v *views) picture(ctx context.Context) *picture {
 }
 
 // add adds a node's report, or replaces an earlier one of the same node.
-func (p *picture) add(report *metapb.NodeReport) {
+func (p *clusterFacts) add(report *metapb.NodeReport) {
 	node := kv.NodeID(report.GetNode())
 	p.reports[node] = report
 	for _, r := range report.GetReplicas() {
@@ -146,7 +146,7 @@ func (v *views) ask(ctx context.Context) *metapb.Summary {
 // Alive and whose LastSeenMs is zero has not reported. If the meta shard has no leader (see
 // Cluster), nothing is known of it.
 func (c *Control) Nodes(ctx context.Context) []kv.NodeInfo {
-	p := c.views.picture(ctx)
+	p := c.views.facts(ctx)
 	placed := map[uint64]int{}
 	for _, h := range p.state.Shards() {
 		for _, r := range h.Current.Replicas {
@@ -179,7 +179,7 @@ func (c *Control) Nodes(ctx context.Context) []kv.NodeInfo {
 
 // sums adds up what a node's data replicas hold and serve. A write counts where the
 // shard is led.
-func (p *picture) sums(node kv.NodeID) (size int64, reads, writes float64) {
+func (p *clusterFacts) sums(node kv.NodeID) (size int64, reads, writes float64) {
 	for _, r := range p.reports[node].GetReplicas() {
 		if kv.ShardID(r.Shard) == kv.MetaShard {
 			continue
@@ -207,7 +207,7 @@ func nodeState(s metapb.NodeState) kv.NodeState {
 // Shards returns the shards in the order of their ranges. A zero Leader means that
 // none is known here.
 func (c *Control) Shards(ctx context.Context) []kv.ShardInfo {
-	p := c.views.picture(ctx)
+	p := c.views.facts(ctx)
 	var out []kv.ShardInfo
 	for _, d := range partition(p.state) {
 		shard := kv.ShardID(d.Shard)
@@ -264,7 +264,7 @@ func progress(replica, leader *metapb.ReplicaReport) float64 {
 // Cluster returns a summary of the cluster. MetaLeader is zero if this node can reach no leader
 // of the meta shard; then it is not known which nodes are alive.
 func (c *Control) Cluster(ctx context.Context) kv.ClusterInfo {
-	p := c.views.picture(ctx)
+	p := c.views.facts(ctx)
 	out := kv.ClusterInfo{
 		ID:                cmp.Or(p.state.ClusterID(), c.agent.identity.ClusterID()),
 		Shards:            len(p.state.Shards()),

@@ -73,8 +73,8 @@ type onceLog struct {
 
 func newOnceLog(log *slog.Logger) *onceLog { return &onceLog{log: log, last: map[string]string{}} }
 
-// say logs a reason for subject, unless it is the same as the last one.
-func (o *onceLog) say(subject, reason string) {
+// report logs a reason for subject, unless it is the same as the last one.
+func (o *onceLog) report(subject, reason string) {
 	if o.last[subject] == reason {
 		return
 	}

@@ -21,7 +21,7 @@ func (a *applier) freeze(ch *kvpb.ShapeChange) *kvpb.Result {
 		}
 		return &kvpb.Result{Status: kvpb.Status_STATUS_OK, Index: f.index}
 	}
-	if no := a.expected(ch, true); no != nil {
+	if no := a.checkExpected(ch, true); no != nil {
 		return no
 	}
 	if ch.Into == st.desc.Shard || len(st.desc.Start) == 0 {
@@ -34,17 +34,17 @@ func (a *applier) freeze(ch *kvpb.ShapeChange) *kvpb.Result {
 		last: st.applied.LastVersion, ceiling: st.applied.Ceiling, nowMs: st.applied.NowMs,
 	}
 	a.shape.events = append(a.shape.events, ShapeEvent{Kind: ShapeFrozen, Shard: st.shard(), Other: st.frozen.into})
-	return a.done()
+	return a.appliedResult()
 }
 
 func (a *applier) unfreeze(ch *kvpb.ShapeChange) *kvpb.Result {
 	switch at := a.st.frozen.index; at {
 	case 0:
-		return a.done()
+		return a.appliedResult()
 	case ch.FrozenIndex:
 		a.shape.changed = true
 		a.st.frozen = frozen{}
-		return a.done()
+		return a.appliedResult()
 	default:
 		return conflict("the shard was frozen at index %d, not %d", at, ch.FrozenIndex)
 	}
@@ -52,13 +52,13 @@ func (a *applier) unfreeze(ch *kvpb.ShapeChange) *kvpb.Result {
 
 func (a *applier) refuseAbsorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	if a.st.refused != 0 && a.st.refused == ch.Generation {
-		return a.done(), nil
+		return a.appliedResult(), nil
 	}
-	if no := a.expected(ch, false); no != nil {
+	if no := a.checkExpected(ch, false); no != nil {
 		return no, nil
 	}
 	a.st.refused = ch.Generation
-	return a.done(), a.reshaped(a.describeAs(func(d *kvpb.ShardDescriptor) { d.Generation++ }))
+	return a.appliedResult(), a.reshaped(a.describeAs(func(d *kvpb.ShardDescriptor) { d.Generation++ }))
 }
 
 // absorb takes over the right neighbour, whose replica on this node must be exactly as it was
@@ -68,9 +68,9 @@ func (a *applier) absorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	st := &a.st
 	other := kv.ShardID(ch.Other.Shard)
 	if st.absorbed == other && st.absorbedAt == ch.FrozenIndex {
-		return a.done(), nil
+		return a.appliedResult(), nil
 	}
-	if no := a.expected(ch, true); no != nil {
+	if no := a.checkExpected(ch, true); no != nil {
 		return no, nil
 	}
 	if st.isKeyspace() {
@@ -102,7 +102,7 @@ func (a *applier) absorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 		d.End, d.Generation = right.desc.End, max(d.Generation, right.desc.Generation)+1
 	}))
 	a.shape.events = append(a.shape.events, ShapeEvent{Kind: ShapeAbsorbed, Shard: st.shard(), Other: other, Parent: st.desc})
-	return a.done(), errors.Join(err, a.closeIter())
+	return a.appliedResult(), errors.Join(err, a.closeIter())
 }
 
 // takeOver adds what the right neighbour's state refers to.

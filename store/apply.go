@@ -400,7 +400,7 @@ func (a *applier) command(c decodedCommand, version kv.Version) ([]byte, error) 
 		return encodeResult(a.wrongShard())
 	}
 	if lock, err := a.lockedFor(c.cmd.Txns); lock != nil || err != nil {
-		return encodeOr(lockedBy(lock), err)
+		return encodeOr(lockedResult(lock), err)
 	}
 	res := &kvpb.Result{Status: kvpb.Status_STATUS_OK, Txns: make([]*kvpb.TxnResult, len(c.cmd.Txns))}
 	budget := newBudget()
@@ -412,7 +412,7 @@ func (a *applier) command(c decodedCommand, version kv.Version) ([]byte, error) 
 	}
 	encoded, err := encodeResult(res)
 	if err == nil {
-		a.rememberAnswer(c.cmd.Request, res.Txns[0], encoded)
+		a.rememberResult(c.cmd.Request, res.Txns[0], encoded)
 	}
 	return encoded, err
 }

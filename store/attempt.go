@@ -35,14 +35,14 @@ func (a *applier) attempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
 	}
 }
 
-// named visits the keys that a transaction names, each as a range [key, end). An empty end has no
+// namedRanges visits the keys that a transaction names, each as a range [key, end). An empty end has no
 // bound.
-func named(t *kvpb.Txn) iter.Seq2[[]byte, []byte] {
+func namedRanges(t *kvpb.Txn) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, end []byte) bool) {
 		for g := range kv.GuardsOf(t) {
 			end := g.EndKey
 			if g.Kind != kvpb.GuardKind_GUARD_UNCHANGED && (g.Kind != kvpb.GuardKind_GUARD_COMPARE || len(end) == 0) {
-				end = after(g.Key)
+				end = keyAfter(g.Key)
 			}
 			if !yield(g.Key, end) {
 				return
@@ -56,11 +56,11 @@ func named(t *kvpb.Txn) iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// after returns the least key above a key.
-func after(key []byte) []byte { return append(key[:len(key):len(key)], 0) }
+// keyAfter returns the least key above a key.
+func keyAfter(key []byte) []byte { return append(key[:len(key):len(key)], 0) }
 
-// lockedBy answers a command that meets a lock.
-func lockedBy(lock *kvpb.Attempt) *kvpb.Result {
+// lockedResult answers a command that meets a lock.
+func lockedResult(lock *kvpb.Attempt) *kvpb.Result {
 	return &kvpb.Result{Status: kvpb.Status_STATUS_LOCKED, Detail: lockedDetail, Attempt: lock}
 }
 
@@ -78,7 +78,7 @@ func (a *applier) lock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 			return &kvpb.Result{Status: no.status, Reason: no.reason, Detail: no.detail}, nil
 		}
 		if lock, err := a.lockIn(k.Key, endOf(k), at.Id); lock != nil || err != nil {
-			return lockedBy(lock), err
+			return lockedResult(lock), err
 		}
 	}
 	keys, err := a.keysToLock(at.Keys)
@@ -122,7 +122,7 @@ func endOf(k *kvpb.LockedKey) []byte {
 	if len(k.EndKey) > 0 {
 		return k.EndKey
 	}
-	return after(k.Key)
+	return keyAfter(k.Key)
 }
 
 // keysToLock returns copies of the keys that an attempt names, and the keys that exist in its ranges
@@ -169,7 +169,7 @@ func (a *applier) describeLocked(k *kvpb.LockedKey, left *int) error {
 		return nil
 	}
 	if *left -= t.now.valueLen; *left < 0 {
-		return errAnswerBig
+		return errResponseTooLarge
 	}
 	if k.Item, err = a.item(t); err == nil {
 		k.Item.Key = nil
@@ -198,7 +198,7 @@ func (a *applier) decide(c *kvpb.Command, v kv.Version) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	encoded, err := a.answer(c, v, kept != nil)
+	encoded, err := a.decideOnce(c, v, kept != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -216,8 +216,8 @@ func (a *applier) decision(key []byte) (*kvpb.Attempt, error) {
 	return readAttempt(a.newest(), key)
 }
 
-// answer returns what was answered before, or decides now.
-func (a *applier) answer(c *kvpb.Command, v kv.Version, kept bool) ([]byte, error) {
+// decideOnce returns what was answered before, or decides now.
+func (a *applier) decideOnce(c *kvpb.Command, v kv.Version, kept bool) ([]byte, error) {
 	id := c.Attempt.Id
 	result, found, _, err := a.lookUpRequest(id)
 	// The request comes first: another attempt may have committed it.
@@ -265,7 +265,7 @@ func (a *applier) commitAttempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
 	decision := &kvpb.Attempt{Id: at.Id, Anchor: at.Anchor, Version: uint64(v), Keys: make([]*kvpb.LockedKey, len(at.Keys))}
 	for i, k := range at.Keys {
 		decision.Keys[i] = &kvpb.LockedKey{Key: k.Key, Lock: k.Lock}
-		a.txn.add(a.elsewhere(k, decision.Keys[i]))
+		a.txn.add(a.foreignKey(k, decision.Keys[i]))
 		if len(k.EndKey) > 0 {
 			a.txn.ranges = append(a.txn.ranges, k)
 		}
@@ -280,7 +280,7 @@ func (a *applier) commitAttempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
 		return nil, err
 	}
 	a.remember(at.Id, encoded)
-	a.rememberAnswer(c.Request, res, encoded)
+	a.rememberResult(c.Request, res, encoded)
 	if res.Version != 0 && len(at.Keys) > 0 {
 		a.st.decisions++
 		err = a.setAttempt(decisionKey(nil, a.st.spaceOf(at.Anchor), at), decision)
@@ -297,8 +297,8 @@ func (a *applier) mayCommit(txn *kvpb.Txn, at *kvpb.Attempt, v kv.Version) (*kvp
 			return &kvpb.Result{Status: kvpb.Status_STATUS_REJECTED, Detail: "the version is not above that of a lock"}, nil
 		}
 	}
-	for key, end := range named(txn) {
-		one := bytes.Equal(end, after(key))
+	for key, end := range namedRanges(txn) {
+		one := bytes.Equal(end, keyAfter(key))
 		if one && elsewhere[string(key)] {
 			continue
 		}
@@ -310,7 +310,7 @@ func (a *applier) mayCommit(txn *kvpb.Txn, at *kvpb.Attempt, v kv.Version) (*kvp
 			return nil, err
 		}
 		if lock != nil && !planted.On(planted.DecisionIgnoresLocks) {
-			return lockedBy(lock), nil
+			return lockedResult(lock), nil
 		}
 	}
 	return nil, nil
@@ -338,8 +338,8 @@ func (a *applier) covers(at *kvpb.Attempt, start, end []byte) bool {
 	return true
 }
 
-// elsewhere returns a key of another shard as the transaction finds it.
-func (a *applier) elsewhere(k, decided *kvpb.LockedKey) *touched {
+// foreignKey returns a key of another shard as the transaction finds it.
+func (a *applier) foreignKey(k, decided *kvpb.LockedKey) *touched {
 	t := &touched{key: k.Key, elsewhere: decided}
 	if item := k.Item; item != nil {
 		a.put(t, kv.Version(item.Version), item.ExpiresMs, item.ContentType, item.Value)
@@ -389,7 +389,7 @@ func (a *applier) unlock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 			if err != nil {
 				return nil, err
 			}
-			if err := a.fulfil(t, k.Item, kv.Version(at.Version)); err != nil {
+			if err := a.applyDecided(t, k.Item, kv.Version(at.Version)); err != nil {
 				return nil, err
 			}
 		}
@@ -404,8 +404,8 @@ func (a *applier) unlock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 	return &kvpb.Result{Status: kvpb.Status_STATUS_OK}, nil
 }
 
-// fulfil makes of a key what a decision says.
-func (a *applier) fulfil(t *touched, item *kvpb.Item, v kv.Version) error {
+// applyDecided makes of a key what a decision says.
+func (a *applier) applyDecided(t *touched, item *kvpb.Item, v kv.Version) error {
 	switch {
 	case item == nil:
 		t.remove()

@@ -86,7 +86,7 @@ func (db *DB) Mend() ([]engine.Damage, error) {
 	v, ok := db.eng.(engine.Verifier)
 	var all []engine.Damage
 	var err error
-	unreadable := db.unreadable()
+	unreadable := db.withReadErrors()
 	if ok {
 		all, err = v.Damaged()
 	}
@@ -94,17 +94,17 @@ func (db *DB) Mend() ([]engine.Damage, error) {
 	for r, cause := range unreadable {
 		touches := func(d engine.Damage) bool { return r.current.Load().touches(d.Start, d.End) }
 		if err == nil && !slices.ContainsFunc(all, touches) {
-			r.forgive(cause)
+			r.clearDamage(cause)
 		}
 	}
 	for _, d := range all {
-		err = errors.Join(err, db.mend(v, d))
+		err = errors.Join(err, db.repairDamage(v, d))
 	}
 	return all, err
 }
 
-// unreadable returns the replicas whose damage is a read error, which may pass.
-func (db *DB) unreadable() map[*Replica]*error {
+// withReadErrors returns the replicas whose damage is a read error, which may pass.
+func (db *DB) withReadErrors() map[*Replica]*error {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	found := map[*Replica]*error{}
@@ -116,8 +116,8 @@ func (db *DB) unreadable() map[*Replica]*error {
 	return found
 }
 
-// forgive ends a damage, and lets the replica apply the entry again at which it has stopped.
-func (r *Replica) forgive(cause *error) {
+// clearDamage ends a damage, and lets the replica apply the entry again at which it has stopped.
+func (r *Replica) clearDamage(cause *error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.damage.CompareAndSwap(cause, nil) && isCorrupt(r.failed) {
@@ -125,11 +125,11 @@ func (r *Replica) forgive(cause *error) {
 	}
 }
 
-func (db *DB) mend(v engine.Verifier, d engine.Damage) error {
+func (db *DB) repairDamage(v engine.Verifier, d engine.Damage) error {
 	if bytes.Compare(d.End, []byte{rootSpace + 1}) > 0 { // every future space would lie in it
 		return fmt.Errorf("%w: %s: %w", ErrBeyondRepair, d.File, d.Err)
 	}
-	if used, err := db.markTouched(d); used || err != nil {
+	if used, err := db.markDamaged(d); used || err != nil {
 		return err
 	}
 	// The states that no longer refer to the keys must be durable before these disappear (E4).
@@ -147,7 +147,7 @@ func (db *DB) mend(v engine.Verifier, d engine.Damage) error {
 	}
 	db.installs.Lock()
 	defer db.installs.Unlock()
-	used, err := db.markTouched(d) // an image may have been installed meanwhile
+	used, err := db.markDamaged(d) // an image may have been installed meanwhile
 	switch {
 	case used || err != nil:
 		return err
@@ -164,9 +164,9 @@ func (db *DB) mend(v engine.Verifier, d engine.Damage) error {
 	return err
 }
 
-// markTouched marks the replicas that a damage touches, and reports whether anything still uses its
+// markDamaged marks the replicas that a damage touches, and reports whether anything still uses its
 // keys.
-func (db *DB) markTouched(d engine.Damage) (used bool, err error) {
+func (db *DB) markDamaged(d engine.Damage) (used bool, err error) {
 	if err := db.enter(); err != nil {
 		return false, err
 	}

@@ -309,7 +309,7 @@ func (db *DB) DropReplica(shard kv.ShardID) error {
 		return ErrClosed
 	}
 	if r := db.forget(shard); r != nil {
-		r.seal(ErrClosed)
+		r.failWith(ErrClosed)
 	}
 	removed, err := db.drop(shard)
 	if err != nil {
@@ -318,7 +318,7 @@ func (db *DB) DropReplica(shard kv.ShardID) error {
 	if err := db.eng.Flush(); err != nil { // even if it was dropped before: that flush may have failed
 		return err
 	}
-	db.cutOut(removed)
+	db.excise(removed)
 	return nil
 }
 
@@ -401,7 +401,7 @@ func (db *DB) Close() error {
 	open := slices.Collect(maps.Values(db.replicas))
 	db.mu.Unlock()
 	for _, r := range open {
-		r.seal(ErrClosed)
+		r.failWith(ErrClosed)
 	}
 	db.gate.Lock()
 	db.gate.shut = true

@@ -8,8 +8,8 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// pin asks for an image right after the first entry that is stamped with a time or a later one.
-type pin struct {
+// imageRequest asks for an image right after the first entry that is stamped with a time or a later one.
+type imageRequest struct {
 	ms    int64
 	image chan *image // one slot; receives nil if there can be none
 }
@@ -19,7 +19,7 @@ type pin struct {
 // that time return digests of the same index, while they keep applying entries. It calls pace with
 // the size of each record, and stops at its first error. A later call supersedes one that waits.
 func (r *Replica) DigestAt(ctx context.Context, ms int64, pace func(bytes int) error) (index uint64, sum []byte, err error) {
-	p := &pin{ms: ms, image: make(chan *image, 1)}
+	p := &imageRequest{ms: ms, image: make(chan *image, 1)}
 	if earlier := r.pin.Swap(p); earlier != nil {
 		earlier.image <- nil
 	}

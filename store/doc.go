@@ -17,6 +17,8 @@
 //	0x02 space 'c' version key      change index: what each version changed, and what it superseded
 //	0x02 space 'd' escaped ^version  the records: every retained version of every key
 //	0x02 space 'x' expires key      keys that expire
+//	0x02 space 'l' key              locks of transactions over several shards
+//	0x02 space 't' attempt key      their decisions
 //	0x02 space 'e' 'i' 'k' 'v' …    leases and revisions of a keyspace: docs/internals/keyspaces.md
 //	0x03 shard                      marks a replica that its left neighbour has absorbed
 //
@@ -37,7 +39,7 @@
 //	    restarts, on compactions, or on which spaces contain the data. A replica with several
 //	    pieces and homes behaves, counts and stops exactly like one that was restored from
 //	    its image, which has one of each.
-//	S4  Range, generation and data of an answer come from one engine view (protocols.md
+//	S4  Range, generation and data of a response come from one engine view (protocols.md
 //	    rule 15: answers come from one view).
 //	S5  A restore becomes visible by one record, which is written after everything it refers
 //	    to; until then the old state is complete (protocols.md rule 3: data is a prefix of the

@@ -85,8 +85,8 @@ func (a *applier) changeKeyspace(ch *kvpb.ShapeChange, v kv.Version) (*kvpb.Resu
 	if proto.Equal(was, next) {
 		return &kvpb.Result{Status: kvpb.Status_STATUS_OK, Index: st.applied.Index, Descriptor_: st.desc}, nil
 	}
-	res := a.expected(ch, false)
-	if why := st.cannotBecome(next); res == nil && why != "" {
+	res := a.checkExpected(ch, false)
+	if why := st.whyUnchangeable(next); res == nil && why != "" {
 		res = conflict("%s", why)
 	}
 	if res != nil {
@@ -114,8 +114,8 @@ func (a *applier) changeKeyspace(ch *kvpb.ShapeChange, v kv.Version) (*kvpb.Resu
 	return &kvpb.Result{Status: kvpb.Status_STATUS_OK, Index: st.applied.Index, Descriptor_: st.desc}, err
 }
 
-// cannotBecome returns why the shard cannot take on other rules, "" if it can.
-func (s *state) cannotBecome(next *kvpb.Keyspace) string {
+// whyUnchangeable returns why the shard cannot take on other rules, "" if it can.
+func (s *state) whyUnchangeable(next *kvpb.Keyspace) string {
 	switch was := s.desc.Keyspace; {
 	case next == nil:
 		if !s.ks.emptied {

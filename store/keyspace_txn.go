@@ -10,7 +10,7 @@ import (
 	"github.com/quorate-db/quorate/store/engine"
 )
 
-var errSeveralShards = because(kvpb.Reason_REASON_SEVERAL_SHARDS, "a transaction that writes in a keyspace cannot name keys outside of it")
+var errSeveralShards = refusalf(kvpb.Reason_REASON_SEVERAL_SHARDS, "a transaction that writes in a keyspace cannot name keys outside of it")
 
 // accepts returns why the shard does not evaluate a transaction at all, nil if it does.
 func (a *applier) accepts(t *kvpb.Txn) *refusal {
@@ -19,7 +19,7 @@ func (a *applier) accepts(t *kvpb.Txn) *refusal {
 	if !needs && !st.isKeyspace() {
 		return nil
 	}
-	if no := st.isNamed(t.Keyspace); no != nil {
+	if no := st.checkName(t.Keyspace); no != nil {
 		return no
 	}
 	loads, others, writes := false, false, false
@@ -31,9 +31,9 @@ func (a *applier) accepts(t *kvpb.Txn) *refusal {
 	case writes && (len(a.txn.list) > 0 || len(a.txn.ranges) > 0): // the overlay begins with keys of other shards (K3)
 		return errSeveralShards
 	case loads && (others || st.stage() != kvpb.KeyspaceStage_STAGE_LOADING):
-		return because(kvpb.Reason_REASON_NOT_OPEN, "keys are loaded only into a keyspace that is loading, and without other operations")
+		return refusalf(kvpb.Reason_REASON_NOT_OPEN, "keys are loaded only into a keyspace that is loading, and without other operations")
 	case !loads && (needs || writes):
-		return st.serves("")
+		return st.checkKeyspace("")
 	}
 	return nil
 }
@@ -46,7 +46,7 @@ func spanOf(op *kvpb.Op) kv.Span {
 	case kvpb.OpKind_OP_REVOKE:
 		return kv.Span{Start: op.Key, End: kv.PrefixEnd(op.Key)}
 	default:
-		return kv.Span{Start: op.Key, End: after(op.Key)}
+		return kv.Span{Start: op.Key, End: keyAfter(op.Key)}
 	}
 }
 
@@ -157,7 +157,7 @@ func (a *applier) compare(g *kvpb.Guard, t *touched) (bool, error) {
 	case err != nil:
 		return false, err
 	case len(keys) > kv.ComparedKeysMax || a.txn.compared > kv.RevisionKeysMax:
-		return false, because(kvpb.Reason_REASON_TOO_LARGE, "a compared range has at most %d keys, and all of a transaction %d", kv.ComparedKeysMax, kv.RevisionKeysMax)
+		return false, refusalf(kvpb.Reason_REASON_TOO_LARGE, "a compared range has at most %d keys, and all of a transaction %d", kv.ComparedKeysMax, kv.RevisionKeysMax)
 	case len(keys) == 0:
 		return a.compareKey(g, &touched{})
 	}
@@ -222,7 +222,7 @@ func (a *applier) keyspaceOp(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left
 			return no
 		}
 		if op.Revision == a.st.ks.compacted && op.Revision != 0 {
-			return because(kvpb.Reason_REASON_COMPACTED, "revisions below %d were compacted already", op.Revision)
+			return refusalf(kvpb.Reason_REASON_COMPACTED, "revisions below %d were compacted already", op.Revision)
 		}
 		a.txn.compact = max(a.txn.compact, op.Revision)
 	default:
@@ -244,7 +244,7 @@ func (a *applier) store(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResul
 				return err
 			}
 		}
-		return because(kvpb.Reason_REASON_KEY_NOT_FOUND, "the key does not exist, so it has no value or lease to keep")
+		return refusalf(kvpb.Reason_REASON_KEY_NOT_FOUND, "the key does not exist, so it has no value or lease to keep")
 	}
 	if op.KeepValue {
 		rec, err := a.record(t)
@@ -268,7 +268,7 @@ func (a *applier) store(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResul
 	return nil
 }
 
-var errKeyLeased = because(kvpb.Reason_REASON_KEY_LEASED, "the key has a lease, so it cannot have a time to live: renew the lease")
+var errKeyLeased = refusalf(kvpb.Reason_REASON_KEY_LEASED, "the key has a lease, so it cannot have a time to live: renew the lease")
 
 // revisionsFor returns the revisions and the lease that an operation gives a key.
 func (a *applier) revisionsFor(op *kvpb.Op, t *touched) (*revised, error) {
@@ -329,7 +329,7 @@ func (a *applier) settle() error {
 		return errRevisionBig
 	}
 	if k := st.desc.Keyspace; growth > 0 && st.ks.liveBytes+growth > k.QuotaBytes {
-		return because(kvpb.Reason_REASON_QUOTA, "keyspace %q would exceed its quota of %d bytes: delete keys, or raise the quota", k.Name, k.QuotaBytes)
+		return refusalf(kvpb.Reason_REASON_QUOTA, "keyspace %q would exceed its quota of %d bytes: delete keys, or raise the quota", k.Name, k.QuotaBytes)
 	}
 	if err := a.countAttached(); err != nil {
 		return err
@@ -339,5 +339,5 @@ func (a *applier) settle() error {
 	return nil
 }
 
-var errRevisionBig = because(kvpb.Reason_REASON_TOO_LARGE, "one revision changes at most %d keys of %d bytes together: delete smaller ranges",
+var errRevisionBig = refusalf(kvpb.Reason_REASON_TOO_LARGE, "one revision changes at most %d keys of %d bytes together: delete smaller ranges",
 	kv.RevisionKeysMax, kv.RevisionBytesMax)

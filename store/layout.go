@@ -210,8 +210,8 @@ func appendLayout(dst []byte, p *layout) []byte {
 	return dst
 }
 
-// cut returns the pieces below a key and those from it on.
-func (p *layout) cut(key []byte) (left, right []piece) {
+// splitAt returns the pieces below a key and those from it on.
+func (p *layout) splitAt(key []byte) (left, right []piece) {
 	for _, c := range p.pieces {
 		if bytes.Compare(c.start, key) < 0 {
 			l := c

@@ -109,14 +109,14 @@ type leaseScan struct {
 	firstMs int64 // the earliest deadline
 }
 
-// rulesOut reports whether no lease can be due, also none that was granted since. It may be called on nil.
-func (s *leaseScan) rulesOut(applied kv.Applied, nowMs int64) bool {
+// noneDue reports whether no lease can be due, also none that was granted since. It may be called on nil.
+func (s *leaseScan) noneDue(applied kv.Applied, nowMs int64) bool {
 	return s != nil && nowMs < s.firstMs && (applied.Index == s.applied.Index || nowMs < s.applied.NowMs+kv.LeaseTTLMin.Milliseconds())
 }
 
 // dueLeases returns leases that are due, by deadline: kv.OpsMax at most, or all if some may be locked.
 func (r *Replica) dueLeases(v view, nowMs, sinceMs int64) (due []*kvpb.Lease, err error) {
-	if r.leaseScan.Load().rulesOut(v.applied, nowMs) {
+	if r.leaseScan.Load().noneDue(v.applied, nowMs) {
 		return nil, nil
 	}
 	scan := &leaseScan{applied: v.applied, firstMs: math.MaxInt64}
@@ -200,7 +200,7 @@ func (a *applier) hold(l *kvpb.Lease, storedMs int64) *heldLease {
 }
 
 func errNoLease(id int64) error {
-	return because(kvpb.Reason_REASON_LEASE_NOT_FOUND, "there is no lease %d: it has expired or was revoked", id)
+	return refusalf(kvpb.Reason_REASON_LEASE_NOT_FOUND, "there is no lease %d: it has expired or was revoked", id)
 }
 
 func (a *applier) grant(id, ttlMs int64) (*heldLease, error) {
@@ -211,7 +211,7 @@ func (a *applier) grant(id, ttlMs int64) (*heldLease, error) {
 		}
 	}
 	if n >= kv.LeasesMax {
-		return nil, because(kvpb.Reason_REASON_TOO_MANY_LEASES, "a keyspace has at most %d leases", kv.LeasesMax)
+		return nil, refusalf(kvpb.Reason_REASON_TOO_MANY_LEASES, "a keyspace has at most %d leases", kv.LeasesMax)
 	}
 	return a.hold(&kvpb.Lease{Id: id, TtlMs: ttlMs, DeadlineMs: a.expiry(ttlMs), Limited: len(a.unwritable()) > 0}, 0), nil
 }
@@ -245,7 +245,7 @@ func (a *applier) mayUse(l *kvpb.Lease) error {
 			upper = append(bigEndian(l.Id), gap.End...)
 		}
 		err := eachRow(a.newest(), &a.st, tableAttached, append(bigEndian(l.Id), gap.Start...), upper, func(_, _ []byte) (bool, error) {
-			return false, because(kvpb.Reason_REASON_LEASE_FORBIDDEN, "lease %d has a key that the token may not write", l.Id)
+			return false, refusalf(kvpb.Reason_REASON_LEASE_FORBIDDEN, "lease %d has a key that the token may not write", l.Id)
 		})
 		if err != nil {
 			return err
@@ -258,7 +258,7 @@ func (a *applier) mayUse(l *kvpb.Lease) error {
 func (a *applier) lockOnLease(id int64) (lock *kvpb.Attempt, err error) {
 	keys, err := attachedKeys(a.newest(), &a.st, id)
 	for i := 0; i < len(keys) && lock == nil && err == nil; i++ {
-		lock, err = a.lockIn(keys[i], after(keys[i]), nil)
+		lock, err = a.lockIn(keys[i], keyAfter(keys[i]), nil)
 	}
 	return lock, err
 }
@@ -271,7 +271,7 @@ func (a *applier) leaseOp(op *kvpb.Op, out *kvpb.OpResult) error {
 		return err
 	case op.Kind == kvpb.OpKind_OP_GRANT:
 		if l != nil {
-			return because(kvpb.Reason_REASON_LEASE_EXISTS, "lease %d exists already", op.Lease)
+			return refusalf(kvpb.Reason_REASON_LEASE_EXISTS, "lease %d exists already", op.Lease)
 		}
 		if l, err = a.grant(op.Lease, op.TtlMs); err == nil {
 			out.Lease = l.Lease
@@ -332,7 +332,7 @@ func (a *applier) countAttached() error {
 	}
 	for _, l := range a.txn.leases {
 		if l.KeyCount > kv.RevisionKeysMax || l.Bytes > kv.RevisionBytesMax {
-			return because(kvpb.Reason_REASON_TOO_LARGE, "a lease has at most %d keys of %d bytes together", kv.RevisionKeysMax, kv.RevisionBytesMax)
+			return refusalf(kvpb.Reason_REASON_TOO_LARGE, "a lease has at most %d keys of %d bytes together", kv.RevisionKeysMax, kv.RevisionBytesMax)
 		}
 	}
 	return nil

@@ -108,7 +108,7 @@ func (a *applier) lockedFor(txns []*kvpb.Txn) (*kvpb.Attempt, error) {
 			}
 			continue
 		}
-		for key, end := range named(t) {
+		for key, end := range namedRanges(t) {
 			if lock, err := a.lockIn(key, end, nil); lock != nil || err != nil {
 				return lock, err
 			}

@@ -153,9 +153,9 @@ func findLockIn(src iterSource, c *piece, start, end []byte, matches func(*kvpb.
 	return nil, it.Error()
 }
 
-// inTheWay returns a lock under which a key in [start, end) may still be written at or below a
+// blockingLock returns a lock under which a key in [start, end) may still be written at or below a
 // version, nil if there is none.
-func (v view) inTheWay(start, end []byte, at kv.Version) (*kvpb.Attempt, error) {
+func (v view) blockingLock(start, end []byte, at kv.Version) (*kvpb.Attempt, error) {
 	return findLock(sameView{v.it}, &v.layout, start, end, func(lock *kvpb.Attempt) bool {
 		return lock.Keys[0].Write && kv.Version(lock.Keys[0].Lock) < at
 	})
@@ -173,7 +173,7 @@ func (v view) lockedGets(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadRe
 		return nil
 	}
 	for _, key := range req.Gets {
-		if lock, err := v.inTheWay(key, after(key), at); lock != nil || err != nil {
+		if lock, err := v.blockingLock(key, keyAfter(key), at); lock != nil || err != nil {
 			refuseLocked(resp, lock)
 			return err
 		}
@@ -192,15 +192,15 @@ func (v view) lockedScan(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadRe
 	} else if resp.Resume != nil {
 		end = resp.Resume
 	}
-	lock, err := v.inTheWay(start, end, at)
+	lock, err := v.blockingLock(start, end, at)
 	if lock != nil {
 		refuseLocked(resp, lock)
 	}
 	return err
 }
 
-// explain adds the oldest lock to the answer of a read that waits only for it.
-func (v view) explain(req *kvpb.ReadRequest, resp *kvpb.ReadResponse) (err error) {
+// addOldestLock adds the oldest lock to the answer of a read that waits only for it.
+func (v view) addOldestLock(req *kvpb.ReadRequest, resp *kvpb.ReadResponse) (err error) {
 	if resp.Status == kvpb.Status_STATUS_NOT_READY && kv.Version(req.MinVersion) <= v.applied.LastVersion {
 		resp.Lock, err = findLock(sameView{v.it}, &v.layout, v.desc.Start, v.desc.End, func(lock *kvpb.Attempt) bool {
 			return kv.Version(lock.Keys[0].Lock) == v.locked

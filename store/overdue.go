@@ -69,7 +69,7 @@ func (a *applier) expireKeys(keys [][]byte, beforeMs int64, v kv.Version) error 
 		if !a.st.owns(key) {
 			continue
 		}
-		lock, err := a.lockIn(key, after(key), nil)
+		lock, err := a.lockIn(key, keyAfter(key), nil)
 		if err != nil {
 			return err
 		}

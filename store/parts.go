@@ -31,7 +31,7 @@ func partOf(q *kvpb.RequestID, ordinal uint32) *kvpb.RequestID {
 // part applies a command with ordinals.
 func (a *applier) part(c *kvpb.Command, version kv.Version) ([]byte, error) {
 	res := &kvpb.Result{Status: kvpb.Status_STATUS_OK, Txns: make([]*kvpb.TxnResult, len(c.Txns))}
-	missing, refusal, err := a.recall(c, res.Txns)
+	missing, refusal, err := a.rememberedResults(c, res.Txns)
 	switch {
 	case err != nil:
 		return nil, err
@@ -48,7 +48,7 @@ func (a *applier) part(c *kvpb.Command, version kv.Version) ([]byte, error) {
 		return encodeResult(a.wrongShard())
 	}
 	if lock, err := a.lockedFor(c.Txns); lock != nil || err != nil {
-		return encodeOr(lockedBy(lock), err)
+		return encodeOr(lockedResult(lock), err)
 	}
 	fresh := &kvpb.Result{Status: kvpb.Status_STATUS_OK}
 	budget := newBudget()
@@ -70,9 +70,9 @@ func (a *applier) part(c *kvpb.Command, version kv.Version) ([]byte, error) {
 	return encodeResult(res)
 }
 
-// recall fills in the results of those transactions of a part that are remembered and counts
+// rememberedResults fills in the results of those transactions of a part that are remembered and counts
 // the others. A refusal means that the id belongs to another request.
-func (a *applier) recall(c *kvpb.Command, results []*kvpb.TxnResult) (missing int, refusal *kvpb.Result, err error) {
+func (a *applier) rememberedResults(c *kvpb.Command, results []*kvpb.TxnResult) (missing int, refusal *kvpb.Result, err error) {
 	missing = len(results)
 	if planted.On(planted.NoDeduplication) {
 		return missing, nil, nil

@@ -148,7 +148,7 @@ func (a *applier) newestIn(start, end []byte) (newest kv.Version, err error) {
 				}
 			}
 			if left--; left < 0 {
-				return false, errRangeBig
+				return false, errRangeTooLarge
 			}
 			return true, nil
 		})

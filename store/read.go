@@ -72,7 +72,7 @@ func (v view) read(req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
 		at = versionMax
 	}
 	if refused := v.refuse(req, at, resp); refused {
-		return resp, v.explain(req, resp)
+		return resp, v.addOldestLock(req, resp)
 	}
 	if refused, err := v.resolve(req, resp); refused || err != nil {
 		return resp, err
@@ -84,7 +84,7 @@ func (v view) read(req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
 		return resp, err
 	}
 	if req.ChangedSince != 0 {
-		return resp, v.lookAgain(req, at, resp)
+		return resp, v.revalidate(req, at, resp)
 	}
 	if err := v.gets(req.Gets, at, resp); err != nil {
 		return nil, err
@@ -211,8 +211,8 @@ func (v view) get(key, seek []byte) (*kvpb.Item, error) {
 	return newItem(slices.Clone(key), versionOf(found), rec), nil
 }
 
-// lookAgain answers whether anything that a request covers has changed since a view.
-func (v view) lookAgain(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadResponse) (err error) {
+// revalidate answers whether anything that a request covers has changed since a view.
+func (v view) revalidate(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadResponse) (err error) {
 	since := kv.Version(req.ChangedSince)
 	if resp.Changed, err = v.changedSince(req.Gets, since); resp.Changed || err != nil || req.Scan == nil {
 		return err

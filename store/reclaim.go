@@ -53,13 +53,13 @@ type Usage struct {
 // replica's state. One goroutine at a time may use it.
 type Reclaimer struct {
 	db       *DB
-	accounts map[*Replica]*account
+	accounts map[*Replica]*spaceAccount
 	regions  []region         // as of the last Measure
 	left     map[string]int64 // by the start of a region without records: the excess that compaction left
 }
 
-// account is what a Reclaimer knows of a replica's range while the range and its spaces stay the same.
-type account struct {
+// spaceAccount is what a Reclaimer knows of a replica's range while the range and its spaces stay the same.
+type spaceAccount struct {
 	generation, space uint64
 	history           int64 // the bytes of history when the churn was zero
 	freed             int64 // the churn's swept bytes whose space is free
@@ -71,15 +71,15 @@ type account struct {
 type region struct {
 	spans       []span
 	disk, waste int64
-	account     *account // nil if the region holds no replica's records
-	expected    int64    // its size without waste
+	account     *spaceAccount // nil if the region holds no replica's records
+	expected    int64         // its size without waste
 }
 
 type span struct{ lower, upper []byte }
 
 // NewReclaimer returns a Reclaimer for db.
 func NewReclaimer(db *DB) *Reclaimer {
-	return &Reclaimer{db: db, accounts: map[*Replica]*account{}, left: map[string]int64{}}
+	return &Reclaimer{db: db, accounts: map[*Replica]*spaceAccount{}, left: map[string]int64{}}
 }
 
 // Measure returns the current usage. After a replica was opened or has changed its range, Measure
@@ -92,7 +92,7 @@ func (c *Reclaimer) Measure(ctx context.Context) (Usage, error) {
 	c.db.mu.Lock()
 	replicas := slices.Collect(maps.Values(c.db.replicas))
 	c.db.mu.Unlock()
-	maps.DeleteFunc(c.accounts, func(r *Replica, _ *account) bool { return !slices.Contains(replicas, r) })
+	maps.DeleteFunc(c.accounts, func(r *Replica, _ *spaceAccount) bool { return !slices.Contains(replicas, r) })
 
 	var u Usage
 	var errs []error // a damaged replica must not keep the space of others from being freed
@@ -153,7 +153,7 @@ func (c *Reclaimer) measureReplica(ctx context.Context, r *Replica, u *Usage) (e
 
 // openAccount adds up a replica's history, and returns the state that it read. It returns nil if a
 // commit came in between.
-func (r *Replica) openAccount(ctx context.Context) (st *state, a *account, err error) {
+func (r *Replica) openAccount(ctx context.Context) (st *state, a *spaceAccount, err error) {
 	st = r.current.Load()
 	v, err := r.view()
 	if err != nil {
@@ -184,7 +184,7 @@ func (r *Replica) openAccount(ctx context.Context) (st *state, a *account, err e
 	if err := errors.Join(m.Error(), ctx.Err()); err != nil {
 		return nil, nil, err
 	}
-	return st, &account{generation: st.desc.Generation, space: st.pieces[0].space, history: history}, nil
+	return st, &spaceAccount{generation: st.desc.Generation, space: st.pieces[0].space, history: history}, nil
 }
 
 // supersededBytes returns the size of the version that a change of a key has made history.

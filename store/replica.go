@@ -34,8 +34,8 @@ type Replica struct {
 	counted   atomic.Pointer[keyCounts]
 	leaseScan atomic.Pointer[leaseScan]
 
-	damage atomic.Pointer[error] // see Damage
-	pin    atomic.Pointer[pin]   // see DigestAt
+	damage atomic.Pointer[error]        // see Damage
+	pin    atomic.Pointer[imageRequest] // see DigestAt
 
 	mu      sync.Mutex // held by Apply and staged.Install throughout
 	applier applier    // guarded by mu; buffers that are used again
@@ -49,15 +49,15 @@ func newReplica(db *DB, shard kv.ShardID, st *state) *Replica {
 	return r
 }
 
-// seal makes all later Apply and Install calls fail, and leaves the epoch odd, so
+// failWith makes all later Apply and Install calls fail, and leaves the epoch odd, so
 // that later reads look for a state record and do not trust current.
-func (r *Replica) seal(err error) {
+func (r *Replica) failWith(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.sealLocked(err)
+	r.failWithLocked(err)
 }
 
-func (r *Replica) sealLocked(err error) {
+func (r *Replica) failWithLocked(err error) {
 	r.dropView()
 	if r.failed == nil || isCorrupt(r.failed) { // an image must not end the seal
 		r.failed = err

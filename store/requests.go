@@ -215,8 +215,8 @@ func (a *applier) readRequest(at requestAt) (result []byte, found bool, err erro
 	return nil, false, nil
 }
 
-// rememberAnswer remembers the answer to a request, unless the request waits and will be sent again.
-func (a *applier) rememberAnswer(q *kvpb.RequestID, txn *kvpb.TxnResult, result []byte) {
+// rememberResult remembers the answer to a request, unless the request waits and will be sent again.
+func (a *applier) rememberResult(q *kvpb.RequestID, txn *kvpb.TxnResult, result []byte) {
 	if q != nil && !(q.Waits && txn.Status == kvpb.Status_STATUS_CONDITION_FAILED) {
 		a.remember(q, result)
 	}

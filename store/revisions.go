@@ -59,27 +59,27 @@ func (a *applier) revise(v kv.Version) {
 	}
 }
 
-func because(reason kvpb.Reason, format string, args ...any) *refusal {
+func refusalf(reason kvpb.Reason, format string, args ...any) *refusal {
 	return &refusal{status: kvpb.Status_STATUS_CONFLICT, reason: reason, detail: fmt.Sprintf(format, args...)}
 }
 
-// serves returns why the shard is not an open keyspace, or not the one of a name if that is given.
-func (s *state) serves(name string) *refusal {
-	if no := s.isNamed(name); no != nil || s.isOpen() {
+// checkKeyspace returns why the shard is not an open keyspace, or not the one of a name if that is given.
+func (s *state) checkKeyspace(name string) *refusal {
+	if no := s.checkName(name); no != nil || s.isOpen() {
 		return no
 	}
 	if s.stage() == kvpb.KeyspaceStage_STAGE_DROPPING {
-		return because(kvpb.Reason_REASON_NOT_OPEN, "keyspace %q is being dropped", s.desc.Keyspace.Name)
+		return refusalf(kvpb.Reason_REASON_NOT_OPEN, "keyspace %q is being dropped", s.desc.Keyspace.Name)
 	}
-	return because(kvpb.Reason_REASON_NOT_OPEN, "keyspace %q is loading", s.desc.Keyspace.Name)
+	return refusalf(kvpb.Reason_REASON_NOT_OPEN, "keyspace %q is loading", s.desc.Keyspace.Name)
 }
 
-func (s *state) isNamed(name string) *refusal {
+func (s *state) checkName(name string) *refusal {
 	switch {
 	case name != "" && s.desc.Keyspace.GetName() != name:
-		return because(kvpb.Reason_REASON_NO_KEYSPACE, "there is no keyspace %q at these keys", name)
+		return refusalf(kvpb.Reason_REASON_NO_KEYSPACE, "there is no keyspace %q at these keys", name)
 	case !s.isKeyspace():
-		return because(kvpb.Reason_REASON_NO_KEYSPACE, "leases and revisions need a keyspace, and the key is in none")
+		return refusalf(kvpb.Reason_REASON_NO_KEYSPACE, "leases and revisions need a keyspace, and the key is in none")
 	}
 	return nil
 }
@@ -88,9 +88,9 @@ func (s *state) isNamed(name string) *refusal {
 func (s *state) readable(revision int64) *refusal {
 	switch {
 	case revision > s.ks.revision:
-		return because(kvpb.Reason_REASON_FUTURE_REVISION, "revision %d is in the future: the keyspace is at %d", revision, s.ks.revision)
+		return refusalf(kvpb.Reason_REASON_FUTURE_REVISION, "revision %d is in the future: the keyspace is at %d", revision, s.ks.revision)
 	case revision < s.ks.compacted:
-		return because(kvpb.Reason_REASON_COMPACTED, "revisions below %d were compacted", s.ks.compacted)
+		return refusalf(kvpb.Reason_REASON_COMPACTED, "revisions below %d were compacted", s.ks.compacted)
 	}
 	return nil
 }
@@ -147,7 +147,7 @@ func (v view) resolve(req *kvpb.ReadRequest, resp *kvpb.ReadResponse) (refused b
 	if req.Keyspace == "" && req.AtRevision == 0 && req.Leases == nil {
 		return false, nil
 	}
-	no := v.serves(req.Keyspace)
+	no := v.checkKeyspace(req.Keyspace)
 	if no == nil && req.AtRevision != 0 {
 		no = v.readable(req.AtRevision)
 	}

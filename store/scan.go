@@ -255,7 +255,7 @@ func (s *scan) take(v visible) (folded []byte, full bool) {
 	if len(s.resp.Items)+len(s.resp.CommonPrefixes) >= s.limit {
 		return nil, true
 	}
-	folded = s.fold()
+	folded = s.commonPrefix()
 	size := len(s.key)
 	if folded != nil {
 		size = len(folded)
@@ -283,9 +283,9 @@ func (s *scan) take(v visible) (folded []byte, full bool) {
 	return nil, false
 }
 
-// fold returns the loaded key up to and including the first delimiter after the prefix, nil if
+// commonPrefix returns the loaded key up to and including the first delimiter after the prefix, nil if
 // it has none.
-func (s *scan) fold() []byte {
+func (s *scan) commonPrefix() []byte {
 	n := int(s.req.PrefixLen)
 	if len(s.req.Delimiter) == 0 || n > len(s.key) {
 		return nil

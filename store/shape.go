@@ -206,8 +206,8 @@ func (a *applier) changeShape(c *kvpb.Command, v kv.Version) (*kvpb.Result, erro
 	}
 }
 
-// expected returns why the shard is not as a change expects it, nil if it is.
-func (a *applier) expected(ch *kvpb.ShapeChange, config bool) *kvpb.Result {
+// checkExpected returns why the shard is not as a change expects it, nil if it is.
+func (a *applier) checkExpected(ch *kvpb.ShapeChange, config bool) *kvpb.Result {
 	if g := a.st.desc.Generation; ch.Generation != g {
 		return conflict("the shard is at generation %d, not %d", g, ch.Generation)
 	}
@@ -217,8 +217,8 @@ func (a *applier) expected(ch *kvpb.ShapeChange, config bool) *kvpb.Result {
 	return nil
 }
 
-// done answers a change that is in force.
-func (a *applier) done() *kvpb.Result {
+// appliedResult answers a change that is in force.
+func (a *applier) appliedResult() *kvpb.Result {
 	return &kvpb.Result{Status: kvpb.Status_STATUS_OK, Index: a.st.applied.Index}
 }
 
@@ -240,7 +240,7 @@ func (a *applier) describeAs(change func(d *kvpb.ShardDescriptor)) *kvpb.ShardDe
 }
 
 func (a *applier) prepareSplit(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
-	if no := a.expected(ch, false); no != nil {
+	if no := a.checkExpected(ch, false); no != nil {
 		return no, nil
 	}
 	if no, err := a.splitsAt(ch.SplitKey); no != nil || err != nil {
@@ -249,7 +249,7 @@ func (a *applier) prepareSplit(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	a.shape.changed = true
 	a.st.prepared = prepared{key: bytes.Clone(ch.SplitKey), index: a.st.applied.Index}
 	a.shape.events = append(a.shape.events, ShapeEvent{Kind: ShapePrepared, Shard: a.st.shard()})
-	return a.done(), nil
+	return a.appliedResult(), nil
 }
 
 // splitsAt returns why the shard cannot split at a key. A range that is locked stays in one shard.
@@ -261,7 +261,7 @@ func (a *applier) splitsAt(key []byte) (*kvpb.Result, error) {
 	if lock == nil {
 		return nil, err
 	}
-	return lockedBy(lock), nil
+	return lockedResult(lock), nil
 }
 
 // split moves the range from the key on to a child (protocols.md rule 9: a split writes both
@@ -269,9 +269,9 @@ func (a *applier) splitsAt(key []byte) (*kvpb.Result, error) {
 func (a *applier) split(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	st := &a.st
 	if st.sibling.GetShard() == ch.Child.Shard {
-		return a.done(), nil
+		return a.appliedResult(), nil
 	}
-	if no := a.expected(ch, true); no != nil {
+	if no := a.checkExpected(ch, true); no != nil {
 		return no, nil
 	}
 	if no, err := a.splitsAt(ch.SplitKey); no != nil || err != nil {
@@ -303,7 +303,7 @@ func (a *applier) split(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	a.shape.events = append(a.shape.events, ShapeEvent{
 		Kind: ShapeSplit, Shard: st.shard(), Other: child.shard(), Parent: st.desc, Child: child.desc, Adopted: adopted,
 	})
-	return a.done(), nil
+	return a.appliedResult(), nil
 }
 
 // childOf makes the state of a child, but for its homes.
@@ -321,7 +321,7 @@ func (a *applier) childOf(ch *kvpb.ShapeChange, right counters) (*state, error) 
 	if err := child.describe(d); err != nil {
 		return nil, err
 	}
-	_, child.pieces = st.cut(ch.SplitKey)
+	_, child.pieces = st.splitAt(ch.SplitKey)
 	child.bound()
 	return child, a.recount(child)
 }
@@ -347,7 +347,7 @@ func (a *applier) shrink(child *state, left counters) error {
 	if planted.On(planted.SplitWithoutRequests) {
 		child.homes = child.homes[:1]
 	}
-	st.pieces, _ = st.cut(child.desc.Start)
+	st.pieces, _ = st.splitAt(child.desc.Start)
 	st.bound()
 	st.counters = left
 	if err := a.recount(st); err != nil {

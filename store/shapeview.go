@@ -37,7 +37,7 @@ func (r *Replica) settleShape(s *shapeRun, st *state, failed error) {
 	if failed == nil && s.absorbed != 0 {
 		delete(r.db.replicas, s.absorbed)
 		if s.right != nil {
-			s.right.sealLocked(ErrAbsorbed)
+			s.right.failWithLocked(ErrAbsorbed)
 		}
 	}
 	if s.locked {

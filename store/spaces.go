@@ -162,9 +162,9 @@ func (db *DB) deleteUnused(b engine.Batch, except kv.ShardID, gone layout) (remo
 	return removed, nil
 }
 
-// cutOut frees the space of spans whose removal is on disk, without a compaction: on a busy node that takes
+// excise frees the space of spans whose removal is on disk, without a compaction: on a busy node that takes
 // minutes, in which the disk may fill. It leaves to the Reclaimer what is small, or is in an open image.
-func (db *DB) cutOut(removed []span) {
+func (db *DB) excise(removed []span) {
 	v, ok := db.eng.(engine.Verifier)
 	for _, s := range removed {
 		if size, err := db.eng.RangeBytes(s.lower, s.upper); !ok || err != nil || size < wasteBytesMin || db.images.touch(s.lower, s.upper) {

@@ -81,7 +81,7 @@ func (g *sparseRange) shorten(reverse bool) {
 		case n < sparseKeysMax && size <= sparseBytesMax:
 			continue
 		case reverse:
-			g.start, g.keys = after(g.keys[i]), slices.Clone(g.keys[i+1:])
+			g.start, g.keys = keyAfter(g.keys[i]), slices.Clone(g.keys[i+1:])
 		default:
 			g.end, g.keys = g.keys[i], slices.Clone(g.keys[:i])
 		}
@@ -151,7 +151,7 @@ func (g *sparseRange) spansAround(whole kv.Span) []kv.Span {
 	}
 	spans := []kv.Span{{Start: whole.Start, End: g.start}}
 	for _, key := range g.keys {
-		spans = append(spans, kv.Span{Start: key, End: after(key)})
+		spans = append(spans, kv.Span{Start: key, End: keyAfter(key)})
 	}
 	return append(spans, kv.Span{Start: g.end, End: whole.End})
 }

@@ -38,7 +38,7 @@ func (db *DB) Succeed(ctx context.Context, s Successor) error {
 	}
 	for _, shard := range s.Of {
 		if r := db.forget(shard); r != nil {
-			r.seal(ErrAbsorbed)
+			r.failWith(ErrAbsorbed)
 		}
 	}
 	db.mu.Lock()
@@ -106,9 +106,9 @@ func (db *DB) narrow(ctx context.Context, st *state) error {
 	if st.covers(d.Start, d.End) {
 		return nil
 	}
-	_, st.pieces = st.cut(d.Start)
+	_, st.pieces = st.splitAt(d.Start)
 	if len(d.End) > 0 {
-		st.pieces, _ = st.cut(d.End)
+		st.pieces, _ = st.splitAt(d.End)
 	}
 	if !st.covers(d.Start, d.End) {
 		return fmt.Errorf("they do not have all keys from %q to %q", d.Start, d.End)

@@ -53,8 +53,8 @@ func (a *applier) sweep(args *kvpb.SweepArgs, v kv.Version) (*kvpb.Result, error
 	return &kvpb.Result{Status: kvpb.Status_STATUS_OK, More: more != [len(more)]bool{}}, nil
 }
 
-// due is an index entry for a sweep to process. It owns its slices.
-type due struct {
+// dueEntry is an index entry for a sweep to process. It owns its slices.
+type dueEntry struct {
 	n       uint64 // time or version
 	key     []byte // what follows in the index
 	full    []byte // the whole engine key
@@ -64,7 +64,7 @@ type due struct {
 // collectDue returns the replica's entries of an index table in [from, below), at most *left of
 // them, and reduces *left. next is where the following sweep must start; more reports whether
 // it would find something immediately.
-func (a *applier) collectDue(table byte, from, below uint64, left *int) (out []due, next uint64, more bool, err error) {
+func (a *applier) collectDue(table byte, from, below uint64, left *int) (out []dueEntry, next uint64, more bool, err error) {
 	m, err := openDue(a.newest(), a.st.indexSources(table), table, from, below)
 	if err != nil {
 		return nil, 0, false, err
@@ -83,7 +83,7 @@ func (a *applier) collectDue(table byte, from, below uint64, left *int) (out []d
 			return nil, 0, false, err
 		}
 		*left--
-		d := due{n: n, full: append([]byte(nil), m.Key()...), content: append([]byte(nil), content...)}
+		d := dueEntry{n: n, full: append([]byte(nil), m.Key()...), content: append([]byte(nil), content...)}
 		d.key = d.full[len(d.full)-len(key):]
 		out = append(out, d)
 	}
@@ -128,7 +128,7 @@ func (a *applier) sweepExpired(beforeMs int64, v kv.Version, left *int) (more bo
 	}
 	defer a.txn.reset()
 	for _, d := range found {
-		lock, err := a.lockIn(d.key, after(d.key), nil)
+		lock, err := a.lockIn(d.key, keyAfter(d.key), nil)
 		if err != nil {
 			return false, err
 		}

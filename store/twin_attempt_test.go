@@ -219,7 +219,7 @@ func (w *twin) decide(c *kvpb.Command, v kv.Version) *kvpb.Result {
 		}
 	}
 	// Whichever key comes first decides between the two refusals.
-	for key, end := range named(c.Txns[0]) {
+	for key, end := range namedRanges(c.Txns[0]) {
 		one := &kvpb.Guard{Kind: kvpb.GuardKind_GUARD_UNCHANGED, Key: key, EndKey: end}
 		single := string(end) == string(key)+"\x00"
 		if single && elsewhere[string(key)] {

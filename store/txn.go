@@ -37,15 +37,15 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.detail }
 
-// The refusals; all but the last leave the transaction free to be corrected.
+// Errors that reject a transaction without failing the replica.
 var (
-	errNotNumber = &refusal{status: kvpb.Status_STATUS_CONFLICT, detail: "the value is not a decimal 64-bit integer"}
-	errOverflow  = &refusal{status: kvpb.Status_STATUS_CONFLICT, detail: "the sum does not fit 64 bits"}
-	errRangeFull = &refusal{status: kvpb.Status_STATUS_CONFLICT, detail: "the range has more than " + strconv.Itoa(kv.OpsMax) + " keys: delete smaller ranges, or without atomic"}
-	errForgotten = &refusal{status: kvpb.Status_STATUS_VERSION_TOO_OLD, detail: "unchanged_since is too old to tell: read the range again and send the version of that read"}
-	errUnreached = &refusal{status: kvpb.Status_STATUS_BAD_COMMAND, detail: "unchanged_since is not the version of a read of the range: its shard has not reached it yet"}
-	errRangeBig  = &refusal{status: kvpb.Status_STATUS_BAD_COMMAND, detail: "unchanged_since: the range has more than " + strconv.Itoa(rangeKeysMax) + " keys: name smaller ranges"}
-	errAnswerBig = &refusal{status: kvpb.Status_STATUS_BAD_COMMAND, detail: "the values that are asked for exceed " + strconv.Itoa(kv.CommandBytesMax) + " bytes"}
+	errNotNumber        = &refusal{status: kvpb.Status_STATUS_CONFLICT, detail: "the value is not a decimal 64-bit integer"}
+	errOverflow         = &refusal{status: kvpb.Status_STATUS_CONFLICT, detail: "the sum does not fit 64 bits"}
+	errRangeFull        = &refusal{status: kvpb.Status_STATUS_CONFLICT, detail: "the range has more than " + strconv.Itoa(kv.OpsMax) + " keys: delete smaller ranges, or without atomic"}
+	errForgotten        = &refusal{status: kvpb.Status_STATUS_VERSION_TOO_OLD, detail: "unchanged_since is too old to tell: read the range again and send the version of that read"}
+	errUnreached        = &refusal{status: kvpb.Status_STATUS_BAD_COMMAND, detail: "unchanged_since is not the version of a read of the range: its shard has not reached it yet"}
+	errRangeTooLarge    = &refusal{status: kvpb.Status_STATUS_BAD_COMMAND, detail: "unchanged_since: the range has more than " + strconv.Itoa(rangeKeysMax) + " keys: name smaller ranges"}
+	errResponseTooLarge = &refusal{status: kvpb.Status_STATUS_BAD_COMMAND, detail: "the values that are asked for exceed " + strconv.Itoa(kv.CommandBytesMax) + " bytes"}
 )
 
 // transaction applies one transaction, whole or not at all. An error means that
@@ -230,7 +230,7 @@ func (a *applier) op(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget
 			return nil
 		}
 		if left.bytes -= len(t.key) + t.now.valueLen; left.bytes < 0 {
-			return errAnswerBig
+			return errResponseTooLarge
 		}
 		out.Item, err = a.item(t)
 		return err

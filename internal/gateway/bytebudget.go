@@ -61,7 +61,7 @@ func (b *byteBudget) await(ctx context.Context, bytes, held int64) bool {
 
 func (b *byteBudget) free() int64 { return max(0, b.max-b.n.Load()) }
 
-func (b *byteBudget) give(bytes int64) {
+func (b *byteBudget) release(bytes int64) {
 	b.n.Add(-bytes)
 	if b.waiting.Load() {
 		select {
@@ -94,15 +94,15 @@ func (p bytePair) await(ctx context.Context, bytes, held int64) bool {
 // both passes on whether the node's bytes were taken, and releases the client's if they were not.
 func (p bytePair) both(bytes int64, taken bool) bool {
 	if !taken && p.own != nil {
-		p.own.give(bytes)
+		p.own.release(bytes)
 	}
 	return taken
 }
 
-func (p bytePair) give(bytes int64) {
-	p.node.give(bytes)
+func (p bytePair) release(bytes int64) {
+	p.node.release(bytes)
 	if p.own != nil {
-		p.own.give(bytes)
+		p.own.release(bytes)
 	}
 }
 

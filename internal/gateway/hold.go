@@ -96,7 +96,7 @@ func (r *Request) awaitRoom(budgets bytePair, bytes, held int64) bool {
 	return budgets.await(r.ctx, bytes, held)
 }
 
-// bodyBudgets returns the budgets for the request's body, and answerBudgets those for its answer.
+// bodyBudgets returns the budgets for the request's body, and responseBudgets those for its answer.
 func (r *Request) bodyBudgets() bytePair {
 	if c := r.client; c != nil {
 		return bytePair{&r.g.bodies, &c.bodies}
@@ -104,7 +104,7 @@ func (r *Request) bodyBudgets() bytePair {
 	return bytePair{node: &r.g.bodies}
 }
 
-func (r *Request) answerBudgets() bytePair {
+func (r *Request) responseBudgets() bytePair {
 	if c := r.client; c != nil {
 		return bytePair{&r.g.answers, &c.answers}
 	}
@@ -118,36 +118,36 @@ func (r *Request) HoldAnswer(n int64) error {
 	if n <= answerBytesSmall {
 		return nil
 	}
-	return r.countAnswer(n)
+	return r.countResponse(n)
 }
 
-func (r *Request) countAnswer(n int64) error {
-	if !r.answerBudgets().take(n, 1) {
-		return errAnswersHeld()
+func (r *Request) countResponse(n int64) error {
+	if !r.responseBudgets().take(n, 1) {
+		return errResponsesHeld()
 	}
 	r.answers += n
 	return nil
 }
 
-func errAnswersHeld() error {
+func errResponsesHeld() error {
 	return refuse(kv.CodeOverloaded, "too many bytes of answers are held at this node")
 }
 
-func (r *Request) giveAnswer(n int64) {
-	r.answerBudgets().give(n)
+func (r *Request) releaseResponse(n int64) {
+	r.responseBudgets().release(n)
 	r.answers -= n
 }
 
 // DropAnswer releases the answers that the request holds: the edge has sent or discarded them.
 func (r *Request) DropAnswer() {
 	if r.answers > 0 {
-		r.giveAnswer(r.answers)
+		r.releaseResponse(r.answers)
 	}
 }
 
 func (r *Request) release() {
 	if r.bodies > 0 {
-		r.bodyBudgets().give(r.bodies)
+		r.bodyBudgets().release(r.bodies)
 	}
 	r.DropAnswer()
 	r.DropRange()

@@ -64,7 +64,7 @@ func TestByteBudgetServesInOrder(t *testing.T) {
 		if len(served) != 0 {
 			t.Fatalf("%d bytes overtook an earlier request", <-served)
 		}
-		b.give(8)
+		b.release(8)
 		if sum := <-served + <-served; sum != 7 || b.n.Load() != 7 {
 			t.Errorf("%d bytes were served, and %d are held", sum, b.n.Load())
 		}
@@ -81,7 +81,7 @@ func TestBodyOutwaitsTheDefaultTimeout(t *testing.T) {
 		}{{0, 2 * time.Minute, true}, {0, BodyWaitMax + time.Second, false}, {time.Minute, 2 * time.Minute, false}} {
 			g := New(Options{})
 			g.bodies.take(g.bodies.max)
-			freed := time.AfterFunc(c.busy, func() { g.bodies.give(g.bodies.max) })
+			freed := time.AfterFunc(c.busy, func() { g.bodies.release(g.bodies.max) })
 			var r Request
 			g.Begin(t.Context(), &r, Info{Started: time.Now()})
 			r.Start(c.timeout)

@@ -18,7 +18,7 @@ const RangeBytesMax = 512 << 20
 // HoldRange counts bytes of a response that cannot be divided, until DropRange or the end of the request.
 func (r *Request) HoldRange(bytes int64) error {
 	if !r.g.ranges.take(bytes) {
-		return errAnswersHeld()
+		return errResponsesHeld()
 	}
 	r.ranges += bytes
 	return nil
@@ -27,7 +27,7 @@ func (r *Request) HoldRange(bytes int64) error {
 // DropRange releases what HoldRange has counted.
 func (r *Request) DropRange() {
 	if r.ranges > 0 {
-		r.g.ranges.give(r.ranges)
+		r.g.ranges.release(r.ranges)
 		r.ranges = 0
 	}
 }

@@ -19,15 +19,15 @@ const largeSlots = 1024
 
 var largeSeed = maphash.MakeSeed()
 
-func (l *largeKeys) slot(key []byte) (slot *atomic.Uint64, mark uint64) {
+func (l *largeKeys) slot(key []byte) (slot *atomic.Uint64, tag uint64) {
 	h := maphash.Bytes(largeSeed, key)
 	return &l.slots[h%largeSlots], h >> 32 << 32
 }
 
 // size returns how many bytes the value of a key had, 0 if it is not known to be large.
 func (l *largeKeys) size(key []byte) int64 {
-	slot, mark := l.slot(key)
-	if v := slot.Load(); v>>32<<32 == mark {
+	slot, tag := l.slot(key)
+	if v := slot.Load(); v>>32<<32 == tag {
 		return int64(v & (1<<32 - 1))
 	}
 	return 0
@@ -35,10 +35,10 @@ func (l *largeKeys) size(key []byte) int64 {
 
 // note remembers the size of a large value, and forgets a key whose value is no longer large.
 func (l *largeKeys) note(key []byte, size int64) {
-	slot, mark := l.slot(key)
+	slot, tag := l.slot(key)
 	if size > paceFree {
-		slot.Store(mark | uint64(size))
-	} else if v := slot.Load(); v != 0 && v>>32<<32 == mark {
+		slot.Store(tag | uint64(size))
+	} else if v := slot.Load(); v != 0 && v>>32<<32 == tag {
 		slot.CompareAndSwap(v, 0)
 	}
 }

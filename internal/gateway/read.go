@@ -45,7 +45,7 @@ func (r *Request) Read(key []byte, read Read) (kv.Reading, error) {
 		r.Allow(transferTimeout)
 	}
 	reading, err := r.Get(key, read.Options)
-	if err == nil && read.Wait > 0 && !read.Seen.news(reading.Item) {
+	if err == nil && read.Wait > 0 && !read.Seen.differs(reading.Item) {
 		began := time.Now()
 		reading, err = r.awaitKey(key, read)
 		r.setDeadline(r.until.Add(time.Since(began)))
@@ -66,13 +66,13 @@ func (r *Request) holdValue(key []byte, opts kv.ReadOptions, reading kv.Reading)
 			return reading, nil
 		}
 		r.DropAnswer() // not 0 if the value has grown during the wait
-		budgets := r.answerBudgets()
-		if !budgets.queued() && r.countAnswer(size) == nil {
+		budgets := r.responseBudgets()
+		if !budgets.queued() && r.countResponse(size) == nil {
 			return reading, nil
 		}
 		r.Allow(transferTimeout)
 		if !r.awaitRoom(budgets, size, 0) {
-			return kv.Reading{}, errAnswersHeld()
+			return kv.Reading{}, errResponsesHeld()
 		}
 		r.answers = size
 		if reading, err = r.Get(key, opts); err != nil {

@@ -42,7 +42,7 @@ func (r *Request) OpenStream(bufferBytes int64) error {
 	if !r.EnterStream() {
 		return refuse(kv.CodeOverloaded, "too many streams at this node")
 	}
-	return r.countAnswer(streamPageBytes + bufferBytes)
+	return r.countResponse(streamPageBytes + bufferBytes)
 }
 
 // StreamPage reads a page of a stream or of a watch's initial state. The first one has the request's
@@ -87,7 +87,7 @@ func (r *Request) takePage(want int64) int64 {
 		free = min(free, c.answers.free())
 	}
 	n := min(want, free/pageShare)
-	if n < pageBytesLeast || r.countAnswer(n) != nil {
+	if n < pageBytesLeast || r.countResponse(n) != nil {
 		return min(want, pageBytesLeast)
 	}
 	return n
@@ -99,7 +99,7 @@ func (r *Request) settlePage(held, used int64) error {
 	if more := held + used - r.answers; more > 0 {
 		return r.HoldAnswer(more)
 	} else if more < 0 {
-		r.giveAnswer(-more)
+		r.releaseResponse(-more)
 	}
 	return nil
 }

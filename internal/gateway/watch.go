@@ -97,7 +97,7 @@ func (r *Request) HoldChanges(changes []*kvpb.Change) error {
 		return nil
 	}
 	for until := time.Now().Add(r.timeout); ; {
-		if err := r.countAnswer(n); err == nil || time.Now().After(until) {
+		if err := r.countResponse(n); err == nil || time.Now().After(until) {
 			return err
 		}
 		select {
@@ -115,8 +115,8 @@ type Seen struct {
 	Versions []uint64
 }
 
-// news reports whether a key is in another state than the client has seen.
-func (s *Seen) news(item *kvpb.Item) bool {
+// differs reports whether a key is in another state than the client has seen.
+func (s *Seen) differs(item *kvpb.Item) bool {
 	if !s.Exists {
 		return item != nil
 	}
@@ -150,7 +150,7 @@ func (r *Request) awaitKey(key []byte, read Read) (reading kv.Reading, err error
 			return reading, err
 		}
 		if !begun || len(got.Changes) > 0 {
-			if err := get(); err != nil || read.Seen.news(reading.Item) {
+			if err := get(); err != nil || read.Seen.differs(reading.Item) {
 				return reading, err
 			}
 		}

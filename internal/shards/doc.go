@@ -10,4 +10,6 @@
 //	shapes.go, interrupted.go     finishing a split or merge on this node, also after a crash
 //	sweeper.go, retention.go      commands that are due as time passes: expiry, old versions
 //	transactions.go               locks and decisions that transactions left behind
+//	keyspaces.go, revocations.go  keyspaces, and their expired leases
+//	keyspace_recovery.go          the revision at which a recovered keyspace continues
 package shards

@@ -18,7 +18,7 @@ func (s *State) reportDescriptors(c *metapb.ReportDescriptors, at int64) (*State
 	}
 	next, accepted := s, uint32(0)
 	for _, r := range c.GetReports() {
-		kind := next.news(r)
+		kind := next.effectOf(r)
 		if kind == newsNone {
 			continue
 		}
@@ -33,20 +33,20 @@ func (s *State) reportDescriptors(c *metapb.ReportDescriptors, at int64) (*State
 	return next, &metapb.Result{Accepted: accepted}
 }
 
-// descriptorNews is what a report would change.
-type descriptorNews int
+// reportEffect is what a report would change.
+type reportEffect int
 
 const (
-	newsNone descriptorNews = iota
+	newsNone reportEffect = iota
 	newsReplicas
 	newsRange
 )
 
 // IsNews reports whether a shard's report of itself would change the state.
-func (s *State) IsNews(r *metapb.DescriptorReport) bool { return s.news(r) != newsNone }
+func (s *State) IsNews(r *metapb.DescriptorReport) bool { return s.effectOf(r) != newsNone }
 
-// news judges a report against the state.
-func (s *State) news(r *metapb.DescriptorReport) descriptorNews {
+// effectOf judges a report against the state.
+func (s *State) effectOf(r *metapb.DescriptorReport) reportEffect {
 	d := r.GetShard()
 	if !reportable(d) || d.Shard >= s.nextShard || r.ConfigIndex == 0 || s.Retired(kv.ShardID(d.Shard)) != nil {
 		return newsNone // a shard that was merged away does not come back (P2)
@@ -61,7 +61,7 @@ func (s *State) news(r *metapb.DescriptorReport) descriptorNews {
 			return newsNone
 		}
 		return newsReplicas
-	case s.segments.news(d.Start, d.End, d.Generation):
+	case s.segments.isNewer(d.Start, d.End, d.Generation):
 		return newsRange
 	default:
 		return newsNone
@@ -89,7 +89,7 @@ func reportable(d *kvpb.ShardDescriptor) bool {
 
 // takeDescriptor applies a report that was judged to be news. The receiver is not shared yet and
 // owns its slice of shards.
-func (s *State) takeDescriptor(r *metapb.DescriptorReport, kind descriptorNews, at int64) {
+func (s *State) takeDescriptor(r *metapb.DescriptorReport, kind reportEffect, at int64) {
 	record := &metapb.Shard{
 		Current:     proto.CloneOf(r.Shard),
 		ConfigIndex: r.ConfigIndex,

@@ -16,11 +16,11 @@ import (
 type ruleSet struct {
 	list []*metapb.Rule // ascending prefix
 	// stretches has an element for each end of a prefix, in ascending order.
-	stretches []stretch
+	stretches []ruleSpan
 }
 
-// stretch says what applies to the keys from start up to the next stretch.
-type stretch struct {
+// ruleSpan says what applies to the keys from start up to the next stretch.
+type ruleSpan struct {
 	start  []byte
 	record *metapb.Rule // with the longest prefix; nil = none
 	placed *metapb.Rule // likewise among those with a placement
@@ -44,7 +44,7 @@ func newRuleSet(list []*metapb.Rule) ruleSet {
 		if len(list) > 0 && bytes.Equal(list[0].GetPrefix(), key) {
 			open, list = append(open, list[0]), list[1:]
 		}
-		e := stretch{start: key}
+		e := ruleSpan{start: key}
 		for _, e.record = range open {
 			if e.record.GetPlacement() != nil {
 				e.placed = e.record
@@ -57,18 +57,18 @@ func newRuleSet(list []*metapb.Rule) ruleSet {
 
 // above returns the index of the first stretch that starts above key.
 func (r ruleSet) above(key []byte) int {
-	i, found := slices.BinarySearchFunc(r.stretches, key, func(e stretch, k []byte) int { return bytes.Compare(e.start, k) })
+	i, found := slices.BinarySearchFunc(r.stretches, key, func(e ruleSpan, k []byte) int { return bytes.Compare(e.start, k) })
 	if found {
 		i++
 	}
 	return i
 }
 
-func (r ruleSet) at(key []byte) stretch {
+func (r ruleSet) at(key []byte) ruleSpan {
 	if i := r.above(key); i > 0 {
 		return r.stretches[i-1]
 	}
-	return stretch{}
+	return ruleSpan{}
 }
 
 // Rules returns the records of all rules and keyspaces, by prefix.
@@ -98,7 +98,7 @@ func (s *State) IsRuleEnd(key []byte) bool {
 func (s *State) RuleEndsIn(start, end []byte) (middle []byte, count int) {
 	inside := s.rules.stretches[s.rules.above(start):]
 	if len(end) > 0 && len(inside) > 0 {
-		n, _ := slices.BinarySearchFunc(inside, end, func(e stretch, k []byte) int { return bytes.Compare(e.start, k) })
+		n, _ := slices.BinarySearchFunc(inside, end, func(e ruleSpan, k []byte) int { return bytes.Compare(e.start, k) })
 		inside = inside[:n]
 	}
 	if len(inside) == 0 {
@@ -193,7 +193,7 @@ func (s *State) setRule(c *metapb.SetRule, at int64) (*State, *metapb.Result) {
 	if err := s.checkRule(r); err != nil {
 		return s, &metapb.Result{Error: kv.ToWire(err)}
 	}
-	if why := s.impossible(r.Placement); why != "" {
+	if why := s.whyUnsatisfiable(r.Placement); why != "" {
 		return s, refuse(kv.CodeConflict, "rule %s cannot be met: %s", r.Name, why)
 	}
 	next := s.withRule(r)
@@ -201,8 +201,8 @@ func (s *State) setRule(c *metapb.SetRule, at int64) (*State, *metapb.Result) {
 	return next, &metapb.Result{}
 }
 
-// impossible returns why the nodes that are to stay cannot meet a placement, "" if they can.
-func (s *State) impossible(p *metapb.PlacementPart) string {
+// whyUnsatisfiable returns why the nodes that are to stay cannot meet a placement, "" if they can.
+func (s *State) whyUnsatisfiable(p *metapb.PlacementPart) string {
 	zones, nodes := map[string]bool{}, 0
 	for _, n := range s.nodes {
 		if n.State == metapb.NodeState_NODE_REMOVED || n.State == metapb.NodeState_NODE_REMOVING {

@@ -67,9 +67,9 @@ func (s segments) overlapping(start, end []byte) (from, to int) {
 	return from, to
 }
 
-// news reports whether generation is above that of everything [start, end) meets
+// isNewer reports whether generation is above that of everything [start, end) meets
 // (P2). In an empty map nothing is news: only CreateShards fills it.
-func (s segments) news(start, end []byte, generation uint64) bool {
+func (s segments) isNewer(start, end []byte, generation uint64) bool {
 	from, to := s.overlapping(start, end)
 	for _, e := range s[from:to] {
 		if generation <= e.generation {

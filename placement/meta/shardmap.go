@@ -54,7 +54,7 @@ func (m *ShardMap) Range(start, end []byte) []*kvpb.ShardDescriptor {
 
 // with returns the map corrected by a shard's own descriptor, and whether that was news.
 func (m *ShardMap) with(d *kvpb.ShardDescriptor) (*ShardMap, bool) {
-	if !reportable(d) || !m.segments.news(d.Start, d.End, d.Generation) {
+	if !reportable(d) || !m.segments.isNewer(d.Start, d.End, d.Generation) {
 		return m, false
 	}
 	full := make(map[kv.ShardID]*kvpb.ShardDescriptor, len(m.segments))

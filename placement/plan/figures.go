@@ -31,7 +31,7 @@ func NewFigures(in *Input) Figures {
 	out.SplitBytes = v.cfg.SplitBytes
 	for i := range v.shards {
 		shard := &v.shards[i]
-		if v.living(shard) < shard.rule.copies {
+		if v.liveVoters(shard) < shard.rule.copies {
 			out.UnderReplicated++
 		}
 		if shard.leader == nil && in.Moving[shard.id] == 0 {
@@ -44,8 +44,8 @@ func NewFigures(in *Input) Figures {
 	return out
 }
 
-// living counts the voters of a shard that live and have not failed.
-func (v *clusterView) living(s *shardView) (alive int) {
+// liveVoters counts the voters of a shard that live and have not failed.
+func (v *clusterView) liveVoters(s *shardView) (alive int) {
 	for _, r := range s.record.Current.Replicas {
 		if n := v.byID[r.Node]; n != nil && n.alive && s.voterOn(r.Node) != nil && v.failure(r.Node, s.id) == "" {
 			alive++

@@ -15,14 +15,14 @@ type leaderPlan struct {
 	*clusterView
 	in    *Input
 	count map[*nodeView]int // leaders of each node that may lead
-	led   map[*nodeView][]*seat
-	seats []seat
+	led   map[*nodeView][]*leadership
+	seats []leadership
 	steps []Step
 	max   int // steps in this round
 }
 
-// seat is the leadership of one shard.
-type seat struct {
+// leadership is the leadership of one shard.
+type leadership struct {
 	p      *shardView
 	leader *nodeView   // or the one that is taking over
 	may    []*nodeView // nodes that may lead it now, in the order of its replicas
@@ -36,7 +36,7 @@ func planLeaders(v *clusterView) []Step {
 	l := newLeaderPlan(v)
 	l.evacuate()
 	if v.balancing() {
-		for len(l.steps) < l.max && l.level() {
+		for len(l.steps) < l.max && l.evenOut() {
 		}
 	}
 	l.evacuateMeta()
@@ -44,7 +44,7 @@ func planLeaders(v *clusterView) []Step {
 }
 
 func newLeaderPlan(v *clusterView) *leaderPlan {
-	l := &leaderPlan{clusterView: v, in: v.in, max: transfersMax, count: map[*nodeView]int{}, led: map[*nodeView][]*seat{}, seats: make([]seat, 0, len(v.shards))}
+	l := &leaderPlan{clusterView: v, in: v.in, max: transfersMax, count: map[*nodeView]int{}, led: map[*nodeView][]*leadership{}, seats: make([]leadership, 0, len(v.shards))}
 	if v.in.dryRun {
 		l.max = kv.MovesPerClusterMax
 	}
@@ -52,7 +52,7 @@ func newLeaderPlan(v *clusterView) *leaderPlan {
 		shard := &v.shards[i]
 		lead, led := v.in.Leads[shard.id]
 		to, moving := v.in.Moving[shard.id]
-		s := seat{p: shard, leader: shard.leader}
+		s := leadership{p: shard, leader: shard.leader}
 		if moving { // the new leader counts
 			s.leader, lead.Node = v.byID[uint64(to)], to
 		}
@@ -133,12 +133,12 @@ func (l *leaderPlan) removing(s *shardView, node uint64) bool {
 	return m != nil && !m.Cancelled && m.Remove.GetNode() == node
 }
 
-// hand plans a transfer.
-func (l *leaderPlan) hand(s *seat, to *nodeView) {
+// transfer plans a transfer.
+func (l *leaderPlan) transfer(s *leadership, to *nodeView) {
 	from := s.leader
 	if _, counted := l.count[from]; counted && slices.Contains(l.led[from], s) {
 		l.count[from]--
-		l.led[from] = slices.DeleteFunc(l.led[from], func(o *seat) bool { return o == s })
+		l.led[from] = slices.DeleteFunc(l.led[from], func(o *leadership) bool { return o == s })
 	}
 	l.count[to]++
 	l.led[to] = append(l.led[to], s)
@@ -157,7 +157,7 @@ func (l *leaderPlan) evacuate() {
 		if !s.free || s.leader == nil || len(s.may) == 0 || slices.Contains(s.may, s.leader) {
 			continue
 		}
-		l.hand(s, slices.MinFunc(s.may, func(a, b *nodeView) int { return l.count[a] - l.count[b] }))
+		l.transfer(s, slices.MinFunc(s.may, func(a, b *nodeView) int { return l.count[a] - l.count[b] }))
 	}
 }
 
@@ -177,9 +177,9 @@ func (l *leaderPlan) evacuateMeta() {
 	}
 }
 
-// level plans one chain of transfers that evens out the leaders, and reports whether there is one.
+// evenOut plans one chain of transfers that evens out the leaders, and reports whether there is one.
 // Rules can tie many leaders to a few nodes, so then it goes on with the nodes that lead fewer.
-func (l *leaderPlan) level() bool {
+func (l *leaderPlan) evenOut() bool {
 	came := map[*nodeView]hop{}
 	for {
 		most := 0
@@ -191,7 +191,7 @@ func (l *leaderPlan) level() bool {
 		if most < 2 {
 			return false
 		}
-		if found := l.levelFrom(most, came); found || len(l.in.State.Rules()) == 0 {
+		if found := l.evenOutFrom(most, came); found || len(l.in.State.Rules()) == 0 {
 			return found
 		}
 	}
@@ -200,15 +200,15 @@ func (l *leaderPlan) level() bool {
 // hop is how a chain of transfers reaches a node.
 type hop struct {
 	from *nodeView
-	seat *seat
+	seat *leadership
 }
 
-// levelFrom finds the shortest chain of shards along which leadership can be passed from a node that
+// evenOutFrom finds the shortest chain of shards along which leadership can be passed from a node that
 // leads most shards to one that leads at least two fewer, and plans the transfers, the last one first.
 // It skips the nodes in came, and adds those that it reaches.
 // On a shortest chain no transfer makes the counts less even, and together they make them more
 // even.
-func (l *leaderPlan) levelFrom(most int, came map[*nodeView]hop) bool {
+func (l *leaderPlan) evenOutFrom(most int, came map[*nodeView]hop) bool {
 	var queue []*nodeView
 	for _, node := range l.nodes {
 		if _, seen := came[node]; !seen && l.count[node] == most {
@@ -233,7 +233,7 @@ func (l *leaderPlan) levelFrom(most int, came map[*nodeView]hop) bool {
 						continue
 					}
 					for at := node; came[at].seat != nil; at = came[at].from {
-						l.hand(came[at].seat, at)
+						l.transfer(came[at].seat, at)
 					}
 					return true
 				}

@@ -21,7 +21,7 @@ func (v *clusterView) carryMove(s *shardView, m *metapb.Move) {
 	added := meta.FindReplica(d, m.Add)
 	votes := added != nil && added.Role == kvpb.ReplicaRole_ROLE_VOTER
 	if !m.Cancelled {
-		if why := v.pointless(s, m, added, votes); why != "" {
+		if why := v.whyAbandon(s, m, added, votes); why != "" {
 			v.propose(StepCancelMove, s, &metapb.Command{Body: &metapb.Command_CancelMove{CancelMove: m}}, why,
 				"cancel the move of shard "+s.id.String()+": "+why)
 			return
@@ -44,7 +44,7 @@ func (v *clusterView) carryMove(s *shardView, m *metapb.Move) {
 	case m.Add != nil && !votes:
 		switch {
 		case !v.caughtUp(s, m.Add):
-		case v.deadWeight(s, m) && v.quorumWithout(s, m.Remove.Node, 0):
+		case v.removesDeadVoter(s, m) && v.quorumWithout(s, m.Remove.Node, 0):
 			v.removeReplica(s, m.Remove)
 		case v.quorumWithout(s, 0, m.Add.Node):
 			v.ask(StepPromoteReplica, s, m.Add)
@@ -63,11 +63,11 @@ func (v *clusterView) mayRemove(s *shardView, m *metapb.Move) bool {
 	return m.Remove.Role != kvpb.ReplicaRole_ROLE_VOTER || v.quorumWithout(s, m.Remove.Node, 0)
 }
 
-// deadWeight reports whether the voter to be removed is on a node that is gone. It is removed
+// removesDeadVoter reports whether the voter to be removed is on a node that is gone. It is removed
 // before the new one gets a vote: with both, the majority is larger, and every write would have
 // to wait for the replica that has just arrived. Without it the shard survives as many failures
 // as with it.
-func (v *clusterView) deadWeight(s *shardView, m *metapb.Move) bool {
+func (v *clusterView) removesDeadVoter(s *shardView, m *metapb.Move) bool {
 	old := meta.FindReplica(s.record.Current, m.Remove)
 	return old != nil && old.Role == kvpb.ReplicaRole_ROLE_VOTER && v.lost(old.Node)
 }
@@ -138,9 +138,9 @@ func (v *clusterView) ask(kind StepKind, s *shardView, r *kvpb.ReplicaDescriptor
 	})
 }
 
-// pointless returns why a move should be abandoned, "" if it should continue. added is the new
+// whyAbandon returns why a move should be abandoned, "" if it should continue. added is the new
 // replica in the shard's configuration, nil if it is not there.
-func (v *clusterView) pointless(s *shardView, m *metapb.Move, added *kvpb.ReplicaDescriptor, votes bool) string {
+func (v *clusterView) whyAbandon(s *shardView, m *metapb.Move, added *kvpb.ReplicaDescriptor, votes bool) string {
 	if m.Add != nil {
 		target := v.byID[m.Add.Node]
 		report := v.in.replicaReport(kv.NodeID(m.Add.Node), s.id)

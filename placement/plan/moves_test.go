@@ -29,7 +29,7 @@ func TestReturnOfADeadNode(t *testing.T) {
 		v := newClusterView(&in)
 		m := in.State.Move(2)
 		added := meta.ReplicaOf(in.State.Shard(2).Current, 4)
-		if why := v.pointless(v.shard(2), m, added, false); (why == "") != taken {
+		if why := v.whyAbandon(v.shard(2), m, added, false); (why == "") != taken {
 			t.Errorf("taken out %t: %q", taken, why)
 		}
 	}

@@ -29,7 +29,7 @@ type findings struct {
 	heard    bool // this leader has had the time to hear from every node
 	list     []*metapb.Problem
 	count    map[string]int
-	suffered map[uint64]suffering // by dead node
+	suffered map[uint64]affectedShards // by dead node
 }
 
 // problemFinders has a function for each kind of problem, in the order in which they
@@ -55,7 +55,7 @@ var problemFinders = []func(*findings){
 
 // Problems returns what is wrong now, the worst first. It is pure.
 func Problems(in *Input) []*metapb.Problem {
-	f := &findings{clusterView: newClusterView(in), heard: in.Leading >= DeadAfter, count: map[string]int{}, suffered: map[uint64]suffering{}}
+	f := &findings{clusterView: newClusterView(in), heard: in.Leading >= DeadAfter, count: map[string]int{}, suffered: map[uint64]affectedShards{}}
 	for _, find := range problemFinders {
 		find(f)
 	}

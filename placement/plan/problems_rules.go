@@ -71,7 +71,7 @@ func (f *findings) stuck(s *shardView) bool {
 	among := s.rule.nodes
 	switch {
 	case len(good)+len(copies) < s.rule.copies || len(good) == s.rule.copies && s.rule.outside(good) != nil:
-	case s.rule.homeless(good) && len(copies) == 0:
+	case s.rule.outsideLeaderZones(good) && len(copies) == 0:
 		among = s.rule.home
 	default:
 		return false

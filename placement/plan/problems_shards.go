@@ -13,8 +13,8 @@ import (
 	"github.com/quorate-db/quorate/placement/metapb"
 )
 
-// suffering counts the shards that a dead node harms.
-type suffering struct {
+// affectedShards counts the shards that a dead node harms.
+type affectedShards struct {
 	short    int    // have one replica fewer
 	lost     int    // have no majority
 	hopeless uint64 // one of lost that can be recovered, 0 = none
@@ -101,7 +101,7 @@ func (f *findings) checkShard(shard *shardView, g *groups) {
 		s.short++
 		if lost {
 			s.lost++
-			if r := f.remainsOf(shard); s.hopeless == 0 && r.hopeless() {
+			if r := f.remainsOf(shard); s.hopeless == 0 && r.majorityLost() {
 				s.hopeless = uint64(shard.id)
 			}
 		}

@@ -157,7 +157,7 @@ func (v *clusterView) carryMerges() {
 			v.unfreeze(m, right)
 		}
 	}
-	v.thawStrays()
+	v.unfreezeStrays()
 }
 
 func (v *clusterView) advance(m *metapb.Merge, s *shardView, to metapb.MergeStage, why string) {
@@ -203,7 +203,7 @@ func (v *clusterView) align(m *metapb.Merge, left, right *shardView) {
 		}
 	}
 	if meta.Aligned(l, r) {
-		if left.leader != nil && right.leader != nil && v.allWell(left) && v.allWell(right) {
+		if left.leader != nil && right.leader != nil && v.allCaughtUp(left) && v.allCaughtUp(right) {
 			v.advance(m, right, metapb.MergeStage_MERGE_FREEZING, "")
 		}
 		return
@@ -230,8 +230,8 @@ func (v *clusterView) align(m *metapb.Merge, left, right *shardView) {
 	}
 }
 
-// allWell reports whether every member of a shard lives and has caught up.
-func (v *clusterView) allWell(s *shardView) bool {
+// allCaughtUp reports whether every member of a shard lives and has caught up.
+func (v *clusterView) allCaughtUp(s *shardView) bool {
 	for _, r := range s.record.Current.Replicas {
 		n := v.byID[r.Node]
 		if n == nil || !n.alive || !v.caughtUp(s, r) {
@@ -241,9 +241,9 @@ func (v *clusterView) allWell(s *shardView) bool {
 	return true
 }
 
-// late abandons a merge if its right shard has been frozen for too long, because a frozen shard
+// abandonIfLate abandons a merge if its right shard has been frozen for too long, because a frozen shard
 // answers no requests.
-func (v *clusterView) late(m *metapb.Merge, s *shardView) bool {
+func (v *clusterView) abandonIfLate(m *metapb.Merge, s *shardView) bool {
 	if v.under(stageKey(m), m.StageSinceMs) <= freezeMax+StageTrips*v.in.Farthest {
 		return false
 	}
@@ -252,13 +252,13 @@ func (v *clusterView) late(m *metapb.Merge, s *shardView) bool {
 }
 
 func (v *clusterView) freeze(m *metapb.Merge, right *shardView) {
-	if !v.late(m, right) && right.leader != nil {
+	if !v.abandonIfLate(m, right) && right.leader != nil {
 		v.mergeStep(StepFreeze, m, right)
 	}
 }
 
 func (v *clusterView) absorb(m *metapb.Merge, left, right *shardView) {
-	if !v.late(m, right) && left.leader != nil {
+	if !v.abandonIfLate(m, right) && left.leader != nil {
 		v.mergeStep(StepAbsorb, m, left)
 		v.steps[len(v.steps)-1].Right = right.record.Current
 	}
@@ -304,11 +304,11 @@ func (v *clusterView) unfreeze(m *metapb.Merge, right *shardView) {
 	v.mergeStep(StepUnfreeze, m, right)
 }
 
-// thawStrays unfreezes shards that are frozen although no merge is under way: a request to
+// unfreezeStrays unfreezes shards that are frozen although no merge is under way: a request to
 // freeze them came late. A move of the shard does not stop it: no replica joins a frozen shard. Nor
 // does it matter if the shard that was to absorb it has split or merged since: the left neighbour
 // does for it.
-func (v *clusterView) thawStrays() {
+func (v *clusterView) unfreezeStrays() {
 	for l, r := range v.in.State.Neighbours() {
 		left, s := v.shard(uint64(l)), v.shard(uint64(r))
 		if left == nil || s == nil || left.leader == nil || s.leader == nil || v.in.State.Reshaping(l) != "" || v.in.State.Reshaping(r) != "" {
@@ -343,7 +343,7 @@ func (v *clusterView) planMerges() {
 		left, right := v.shard(uint64(l)), v.shard(uint64(r))
 		if left == nil || right == nil || left.bytes+right.bytes >= v.cfg.MergeBytes || left.load+right.load >= cold ||
 			!bytes.Equal(left.record.Current.End, right.record.Current.Start) || v.age(right.record.StickyUntilMs) < 0 ||
-			s.IsRuleEnd(right.record.Current.Start) || !v.restful(left) || !v.restful(right) { // the last is what takes long
+			s.IsRuleEnd(right.record.Current.Start) || !v.isStable(left) || !v.isStable(right) { // the last is what takes long
 			continue
 		}
 		left.busy, right.busy = true, true
@@ -357,8 +357,8 @@ func (v *clusterView) planMerges() {
 	}
 }
 
-// restful reports whether a shard has not changed lately and all of its replicas are healthy. A
+// isStable reports whether a shard has not changed lately and all of its replicas are healthy. A
 // shard with a copy that waits for its vote cannot merge.
-func (v *clusterView) restful(s *shardView) bool {
-	return !s.busy && !s.rule.misplaced(s.nodes) && meta.Voters(s.record.Current) == len(s.record.Current.Replicas) && s.leader != nil && v.age(s.record.ChangedMs) >= mergeRest && v.allWell(s)
+func (v *clusterView) isStable(s *shardView) bool {
+	return !s.busy && !s.rule.misplaced(s.nodes) && meta.Voters(s.record.Current) == len(s.record.Current.Replicas) && s.leader != nil && v.age(s.record.ChangedMs) >= mergeRest && v.allCaughtUp(s)
 }

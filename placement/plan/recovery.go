@@ -68,8 +68,8 @@ func newerLog(a, b *metapb.ReplicaReport) bool {
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex)) > 0
 }
 
-// hopeless reports whether a majority has been lost for so long that the shard can be recovered.
-func (r *remains) hopeless() bool { return r.voters-r.lost+r.lately <= r.voters/2 }
+// majorityLost reports whether a majority has been lost for so long that the shard can be recovered.
+func (r *remains) majorityLost() bool { return r.voters-r.lost+r.lately <= r.voters/2 }
 
 // Remains returns what is left of a shard that has lost its majority. It refuses if the shard may
 // still go on by itself.
@@ -92,7 +92,7 @@ func Remains(in *Input, shard kv.ShardID) (*metapb.Remains, error) {
 		return refuse(kv.CodeConflict, "has a leader and needs no recovery")
 	case left > r.voters/2:
 		return refuse(kv.CodeConflict, "has %d of its %d replicas and goes on by itself", left, r.voters)
-	case !r.hopeless():
+	case !r.majorityLost():
 		return refuse(kv.CodeConflict, "lost its majority less than %s ago: bring the nodes back, or try again later", recoverAfter)
 	}
 	return &metapb.Remains{Node: r.node, Replicas: r.replicas}, nil

@@ -100,7 +100,7 @@ func (v *clusterView) repair(s *shardView) {
 		if less := v.excess(s, good); v.quorumWithout(s, less.node.Id, 0) {
 			v.begin(s, nil, less, metapb.MoveReason_MOVE_SHRINK)
 		}
-	case v.obey(s, good):
+	case v.moveByRule(s, good):
 	default:
 		v.spreadOut(s, good)
 	}
@@ -207,11 +207,11 @@ func (v *clusterView) pickAmong(nodes []*nodeView, s *shardView, stay []*nodeVie
 		return nil
 	}
 	var best *nodeView
-	homeless := s.rule.homeless(stay)
+	homeless := s.rule.outsideLeaderZones(stay)
 	rank := func(x, y *nodeView) int {
 		return cmp.Or(
-			boolean(homeless && s.rule.leadsAt(y), homeless && s.rule.leadsAt(x)),
-			cmp.Compare(shared(stay, x.zone), shared(stay, y.zone)), boolean(x.short(s.bytes), y.short(s.bytes)), cmp.Compare(x.replicas, y.replicas),
+			compareBools(homeless && s.rule.leadsAt(y), homeless && s.rule.leadsAt(x)),
+			cmp.Compare(shared(stay, x.zone), shared(stay, y.zone)), compareBools(x.short(s.bytes), y.short(s.bytes)), cmp.Compare(x.replicas, y.replicas),
 			cmp.Compare(x.bytes, y.bytes), cmp.Compare(x.node.Ordinal, y.node.Ordinal))
 	}
 	v.tries -= len(nodes)
@@ -240,13 +240,13 @@ func shared(nodes []*nodeView, zone string) int {
 func (v *clusterView) excess(s *shardView, good []*nodeView) *nodeView {
 	return slices.MaxFunc(good, func(x, y *nodeView) int {
 		return cmp.Or(
-			boolean(s.rule.allows(y), s.rule.allows(x)), boolean(s.rule.onlyHome(good, y), s.rule.onlyHome(good, x)),
+			compareBools(s.rule.allows(y), s.rule.allows(x)), compareBools(s.rule.onlyInLeaderZone(good, y), s.rule.onlyInLeaderZone(good, x)),
 			cmp.Compare(shared(good, x.zone), shared(good, y.zone)), cmp.Compare(x.replicas, y.replicas),
-			boolean(x != s.leader, y != s.leader), cmp.Compare(x.node.Ordinal, y.node.Ordinal))
+			compareBools(x != s.leader, y != s.leader), cmp.Compare(x.node.Ordinal, y.node.Ordinal))
 	})
 }
 
-func boolean(a, b bool) int {
+func compareBools(a, b bool) int {
 	switch {
 	case a == b:
 		return 0

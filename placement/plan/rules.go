@@ -70,13 +70,13 @@ func (r *ruleView) allows(n *nodeView) bool {
 // leadsAt reports whether a node is in a leader zone.
 func (r *ruleView) leadsAt(n *nodeView) bool { return slices.Contains(r.leaderZones, n.node.Zone) }
 
-// homeless reports whether none of the nodes is in a leader zone, although such a node exists.
-func (r *ruleView) homeless(nodes []*nodeView) bool {
+// outsideLeaderZones reports whether none of the nodes is in a leader zone, although such a node exists.
+func (r *ruleView) outsideLeaderZones(nodes []*nodeView) bool {
 	return len(r.home) > 0 && !slices.ContainsFunc(nodes, r.leadsAt)
 }
 
-// onlyHome reports whether n is the only one of nodes in a leader zone.
-func (r *ruleView) onlyHome(nodes []*nodeView, n *nodeView) bool {
+// onlyInLeaderZone reports whether n is the only one of nodes in a leader zone.
+func (r *ruleView) onlyInLeaderZone(nodes []*nodeView, n *nodeView) bool {
 	return len(r.home) > 0 && r.leadsAt(n) && !slices.ContainsFunc(nodes, func(o *nodeView) bool { return o != n && r.leadsAt(o) })
 }
 
@@ -90,16 +90,16 @@ func (r *ruleView) outside(nodes []*nodeView) *nodeView {
 
 // misplaced reports whether a copy has to move for the rule's sake.
 func (r *ruleView) misplaced(nodes []*nodeView) bool {
-	return r.record != nil && !r.unsplit && (r.outside(nodes) != nil || r.homeless(nodes))
+	return r.record != nil && !r.unsplit && (r.outside(nodes) != nil || r.outsideLeaderZones(nodes))
 }
 
 // keeps reports whether a copy may go from one node to another without harm to the rule.
 func (r *ruleView) keeps(nodes []*nodeView, from, to *nodeView) bool {
-	return r.allows(to) && (r.leadsAt(to) || !r.onlyHome(nodes, from))
+	return r.allows(to) && (r.leadsAt(to) || !r.onlyInLeaderZone(nodes, from))
 }
 
-// obey moves a copy into the rule's zones, or else into a leader zone, and reports whether it did.
-func (v *clusterView) obey(s *shardView, good []*nodeView) bool {
+// moveByRule moves a copy into the rule's zones, or else into a leader zone, and reports whether it did.
+func (v *clusterView) moveByRule(s *shardView, good []*nodeView) bool {
 	if !s.rule.misplaced(good) {
 		return false
 	}

@@ -163,8 +163,8 @@ func swapFirst(d *kvpb.ShardDescriptor, i int) {
 	d.Replicas[0], d.Replicas[i] = d.Replicas[i], d.Replicas[0]
 }
 
-// hand is one link of a chain: the shard's preference passes to its replica index.
-type hand struct{ shard, index int }
+// chainLink is one link of a chain: the shard's preference passes to its replica index.
+type chainLink struct{ shard, index int }
 
 // levelOnce finds one chain that evens the counts out and hands along it.
 func levelOnce(shards []*kvpb.ShardDescriptor, count map[uint64]int) bool {
@@ -178,17 +178,17 @@ func levelOnce(shards []*kvpb.ShardDescriptor, count map[uint64]int) bool {
 		byFirst[first] = append(byFirst[first], i)
 	}
 	for _, source := range from {
-		came := map[uint64]hand{source: {}}
+		came := map[uint64]chainLink{source: {}}
 		for queue := []uint64{source}; len(queue) > 0; queue = queue[1:] {
 			for _, s := range byFirst[queue[0]] {
 				for i, r := range shards[s].Replicas {
 					if _, seen := came[r.Node]; seen {
 						continue
 					}
-					came[r.Node] = hand{s, i}
+					came[r.Node] = chainLink{s, i}
 					queue = append(queue, r.Node)
 					if count[source]-count[r.Node] >= 2 {
-						handAlong(shards, came, source, r.Node)
+						shiftAlong(shards, came, source, r.Node)
 						count[source]--
 						count[r.Node]++
 						return true
@@ -200,7 +200,7 @@ func levelOnce(shards []*kvpb.ShardDescriptor, count map[uint64]int) bool {
 	return false
 }
 
-func handAlong(shards []*kvpb.ShardDescriptor, came map[uint64]hand, source, target uint64) {
+func shiftAlong(shards []*kvpb.ShardDescriptor, came map[uint64]chainLink, source, target uint64) {
 	for target != source {
 		h := came[target]
 		previous := shards[h.shard].Replicas[0].Node

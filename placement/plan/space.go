@@ -73,9 +73,9 @@ func (d *diskView) short(bytes int64) bool {
 	return d.free >= 0 && d.room()-bytes < d.capacity/shortShare
 }
 
-// spares reports whether a node can take a replica only to even out numbers or bytes. It cannot if
+// hasSpareRoom reports whether a node can take a replica only to even out numbers or bytes. It cannot if
 // evenRoom would move the replica back.
-func (d *diskView) spares(bytes int64, from *diskView) bool {
+func (d *diskView) hasSpareRoom(bytes int64, from *diskView) bool {
 	return !d.short(2*bytes) || from.free >= 0 && d.room()-bytes >= from.room()
 }
 

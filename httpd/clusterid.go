@@ -61,23 +61,23 @@ func (x *exchange) checkCluster() error {
 // smaller versions, such as 1, to ask for all changes that are kept.
 const issuedFromMs = 100_000_000_000
 
-// lineage identifies this node's cluster, so that a cursor from another cluster's history is refused.
+// clusterOrigin identifies this node's cluster, so that a cursor from another cluster's history is refused.
 // A cluster that was rebuilt from a backup has the same addresses and keys, but other versions.
-type lineage struct {
+type clusterOrigin struct {
 	id      string     // "" = cursors are not checked
 	founded kv.Version // 0 = not known
 }
 
-// lineage returns the lineage of this node's cluster.
-func (x *exchange) lineage() (lineage, error) {
+// clusterOrigin returns the origin of this node's cluster.
+func (x *exchange) clusterOrigin() (clusterOrigin, error) {
 	if x.s.opts.Origin == nil {
-		return lineage{}, nil
+		return clusterOrigin{}, nil
 	}
 	id, foundedMs := x.s.opts.Origin()
 	if id == "" {
-		return lineage{}, refusal(kv.CodeUnavailable, "this node does not know its cluster yet")
+		return clusterOrigin{}, refusal(kv.CodeUnavailable, "this node does not know its cluster yet")
 	}
-	return lineage{id, kv.VersionAt(foundedMs)}, nil
+	return clusterOrigin{id, kv.VersionAt(foundedMs)}, nil
 }
 
 // claimedCluster returns the cluster that the client says its cursor is from, "" if it names none.
@@ -99,7 +99,7 @@ func (x *exchange) claimedCluster() (string, error) {
 
 // checkCursor returns kv.CodeCursorExpired if the watch is to continue from a version of another cluster.
 func (x *exchange) checkCursor(req *watchRequest) error {
-	own, err := x.lineage()
+	own, err := x.clusterOrigin()
 	if err != nil || own.id == "" {
 		return err
 	}
@@ -118,7 +118,7 @@ func (x *exchange) checkCursor(req *watchRequest) error {
 
 // predates reports whether a version is older than the cluster. The founder's clock may have been
 // ahead, so the time of the founding counts only if the shards have passed it.
-func (x *exchange) predates(own lineage, v kv.Version, spans []kv.Span) (bool, error) {
+func (x *exchange) predates(own clusterOrigin, v kv.Version, spans []kv.Span) (bool, error) {
 	if v >= own.founded || v.Millis() < issuedFromMs {
 		return false, nil
 	}
@@ -133,7 +133,7 @@ func (x *exchange) resumeScan(req *kv.ScanRequest, cursor string) error {
 	if err := resume(req, cursor); err != nil || req.Read.At == at {
 		return err
 	}
-	own, err := x.lineage()
+	own, err := x.clusterOrigin()
 	if err != nil {
 		return err
 	}
