@@ -94,3 +94,10 @@ type Check struct {
 	OK     bool   `json:"ok"`
 	Detail string `json:"detail,omitempty"` // why not, in words
 }
+
+// MissingNode is a node that is not part of a list from all nodes, because it did not answer.
+type MissingNode struct {
+	Node NodeID
+	Name string
+	Why  string
+}

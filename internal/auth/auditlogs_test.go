@@ -1,59 +1,42 @@
 package auth
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/audit"
+	"github.com/quorate-db/quorate/internal/survey"
+	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
-// auditCluster is a set of nodes that reach each other unless they are cut off.
+// auditCluster is a set of nodes on a simulated network.
 type auditCluster struct {
+	*simnet.Network
 	t     *testing.T
 	nodes []kv.NodeInfo
 	all   map[kv.NodeID]*AuditLogs
-	cut   map[kv.NodeID]bool
 	now   time.Time
-}
-
-// auditMesh is the mesh of one node.
-type auditMesh struct {
-	peer.Mesh
-	self kv.NodeID
-	net  *auditCluster
-}
-
-func (m auditMesh) Self() kv.NodeID { return m.self }
-
-func (m auditMesh) Send(to kv.NodeID, method peer.Method, req []byte, _ time.Time, done func([]byte, error)) {
-	other := m.net.all[to]
-	if other == nil || m.net.cut[to] || method != peer.MethodAudit {
-		done(nil, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "node %s does not answer", to))
-		return
-	}
-	go other.Serve(m.self, slices.Clone(req), done)
 }
 
 // newAuditCluster starts nodes 1 to n. The last one keeps no log.
 func newAuditCluster(t *testing.T, n int) *auditCluster {
-	net := &auditCluster{t: t, all: map[kv.NodeID]*AuditLogs{}, cut: map[kv.NodeID]bool{}, now: time.Unix(1_700_000_000, 0)}
+	net := &auditCluster{Network: simnet.New(1), t: t, all: map[kv.NodeID]*AuditLogs{}, now: time.Unix(1_700_000_000, 0)}
+	t.Cleanup(net.Close)
 	for i := 1; i <= n; i++ {
 		id := kv.NodeID(i)
 		net.nodes = append(net.nodes, kv.NodeInfo{ID: id, Name: fmt.Sprintf("node%d", i)})
-		tr := NewAuditLogs()
-		tr.self, tr.mesh = id, auditMesh{self: id, net: net}
-		tr.nodes = func() []kv.NodeInfo { return slices.Clone(net.nodes) }
+		mesh := net.Node(id)
+		s := survey.New(mesh, func() []kv.NodeInfo { return net.nodes })
+		t.Cleanup(s.Close)
+		tr := NewAuditLogs(s)
 		net.all[id] = tr
-		t.Cleanup(tr.Close)
+		if err := mesh.Start(); err != nil {
+			t.Fatal(err)
+		}
 		if i == n {
 			continue
 		}
@@ -111,9 +94,9 @@ func TestAuditMergesNodes(t *testing.T) {
 	if page, got := net.at(1, kv.AuditQuery{Limit: 100, Node: 2}); got != "node2/7 node2/4 node2/1" || len(page.Missing) != 0 {
 		t.Errorf("of one node: %s, %+v", got, page.Missing)
 	}
-	net.cut[3] = true
+	net.Down(3, simnet.Killed)
 	page, got = net.at(1, kv.AuditQuery{Limit: 2})
-	if got != "node2/7 node1/6" || len(page.Missing) != 2 || page.Missing[0].Name != "node3" || page.Missing[0].Node != 3 || !strings.Contains(page.Missing[0].Why, "does not answer") {
+	if got != "node2/7 node1/6" || len(page.Missing) != 2 || page.Missing[0].Name != "node3" || page.Missing[0].Node != 3 || page.Missing[0].Why == "" {
 		t.Errorf("without a node: %s, %+v", got, page.Missing)
 	}
 	for _, node := range []kv.NodeID{3, 4, 9} {
@@ -159,66 +142,11 @@ func TestAuditPagesMissNothing(t *testing.T) {
 	}
 }
 
-func TestAuditRefusesPeers(t *testing.T) {
+func TestAuditRefusesBadLimits(t *testing.T) {
 	net := newAuditCluster(t, 2)
-	net.record(1, "x")
-	ask := func(req string) error {
-		answer := make(chan error, 1)
-		net.all[1].Serve(2, []byte(req), func(_ []byte, err error) { answer <- err })
-		return <-answer
-	}
-	for _, req := range []string{"", "{}", `{"limit":0}`, `{"limit":-1}`, fmt.Sprintf(`{"limit":%d}`, kv.AuditMax+1), `{"limit":1,"since":"x"}`} {
-		if err := ask(req); kv.CodeOf(err) != kv.CodeInvalid {
-			t.Errorf("%s: %v", req, err)
+	for _, limit := range []int{0, -1, kv.AuditMax + 1} {
+		if _, err := net.all[2].pages.Ask(t.Context(), 1, audit.Query{Limit: limit}); kv.CodeOf(err) != kv.CodeInvalid {
+			t.Errorf("limit %d: %v", limit, err)
 		}
-	}
-	if err := ask(`{"limit":1}`); err != nil {
-		t.Error(err)
-	}
-	// The slot of the last request is released after its answer.
-	for range auditReadsMax {
-		net.all[1].reads <- struct{}{}
-	}
-	if err := ask(`{"limit":1}`); kv.CodeOf(err) != kv.CodeOverloaded {
-		t.Errorf("too many at once: %v", err)
-	}
-	for range auditReadsMax {
-		<-net.all[1].reads
-	}
-	net.all[1].cancel()
-	if err := ask(`{"limit":1}`); !errors.Is(err, context.Canceled) {
-		t.Errorf("of a node that stops: %v", err)
-	}
-	net.all[1].Close()
-	if err := ask(`{"limit":1}`); kv.CodeOf(err) != kv.CodeDraining {
-		t.Errorf("of a node that has stopped: %v", err)
-	}
-}
-
-// TestAuditGivesUp: a page reports a node that does not answer as missing.
-func TestAuditGivesUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		net := newAuditCluster(t, 3)
-		net.record(1, "x")
-		net.all[1].mesh = silentMesh{}
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		defer cancel()
-		page, err := net.all[1].Audit(ctx, kv.AuditQuery{Limit: 1})
-		if err != nil || len(page.Entries) != 1 || len(page.Missing) != 2 || ctx.Err() != nil {
-			t.Errorf("%+v, %v, %v", page, err, ctx.Err())
-		}
-	})
-}
-
-// silentMesh answers at the deadline, like a real mesh.
-type silentMesh struct{ peer.Mesh }
-
-func (silentMesh) Send(_ kv.NodeID, _ peer.Method, _ []byte, deadline time.Time, done func([]byte, error)) {
-	time.AfterFunc(time.Until(deadline), func() { done(nil, kv.Errorf(kv.CodeOutcomeUnknown, kv.OutcomeUnknown, "no answer")) })
-}
-
-func TestAuditKnowsTheMembers(t *testing.T) {
-	if got := members(newMetaLog(t).m.State()); len(got) != 1 || got[0].ID != 1 || got[0].Name != "n" {
-		t.Errorf("%+v", got)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/quorate-db/quorate/internal/audit"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
-	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
 const auditFile = "audit.log"
@@ -23,7 +22,6 @@ const auditFile = "audit.log"
 type Options struct {
 	Self      kv.NodeID
 	DataDir   string
-	Mesh      peer.Mesh
 	AuditLogs *AuditLogs
 	RootToken Delivery
 	Initial   []kv.TokenOrder  // from ReadInitialTokens; they replace the root token that a node would create
@@ -55,10 +53,7 @@ func Start(o Options) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	logs := o.AuditLogs
-	logs.self, logs.mesh = o.Self, o.Mesh
-	logs.nodes = func() []kv.NodeInfo { return members(o.Meta.State()) }
-	logs.log.Store(log)
+	o.AuditLogs.log.Store(log)
 
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Service{o: o, log: log, cancel: cancel}
@@ -91,11 +86,11 @@ func (s *Service) Record(e audit.Entry) {
 	}
 }
 
-// Close stops the Service, and closes Options.AuditLogs and the node's audit log.
+// Close stops the Service, and closes the node's audit log.
 func (s *Service) Close() {
 	s.cancel()
 	s.wg.Wait()
-	s.o.AuditLogs.Close()
+	s.o.AuditLogs.log.Store(nil)
 	if err := s.log.Close(); err != nil {
 		s.o.Log.Error("cannot close the audit log", "err", err)
 	}

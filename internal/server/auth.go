@@ -56,8 +56,7 @@ func (p *process) startAuth() (authentication, error) {
 	s, err := auth.Start(auth.Options{
 		Self:        n.Identity().Node(),
 		DataDir:     p.config.DataDir,
-		Mesh:        n.mesh,
-		AuditLogs:   p.auditLogs,
+		AuditLogs:   n.auditLogs,
 		RootToken:   auth.Delivery{File: p.config.Auth.RootTokenFile, Show: p.config.Auth.Show},
 		Initial:     initial,
 		Steady:      n.world.steady(),
@@ -76,7 +75,7 @@ func (p *process) startAuth() (authentication, error) {
 			From: i.From, Status: i.Status, Code: string(i.Code), Outcome: string(i.Outcome),
 		})
 	}
-	return authentication{tokens: s.Tokens(), logs: p.auditLogs, record: record, close: s.Close}, nil
+	return authentication{tokens: s.Tokens(), logs: n.auditLogs, record: record, close: s.Close}, nil
 }
 
 // startWithoutAuth only warns if the cluster that the node joins has tokens.
@@ -93,7 +92,6 @@ func (p *process) startWithoutAuth() authentication {
 	return authentication{close: func() {
 		cancel()
 		wg.Wait()
-		p.auditLogs.Close()
 	}}
 }
 

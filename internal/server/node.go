@@ -66,6 +66,7 @@ type Node struct {
 	log    *slog.Logger
 
 	storage
+	surveys
 	lock     io.Closer
 	identity *Identity
 	book     *addressBook
@@ -125,6 +126,7 @@ func (n *Node) open(ctx context.Context) error {
 		return err
 	}
 	n.mesh = peer.NewRelay(direct, n.memberIDs, n.log)
+	n.openSurveys()
 	if n.host, err = raftnode.Open(ctx, n.care.hostOptions(n.hostOptions())); err != nil {
 		return fmt.Errorf("start replicas: %w", err)
 	}
@@ -313,6 +315,9 @@ func (n *Node) Meta() *meta.Machine { return n.machine }
 // lasts; a context that has ended stops the node as fast as a crash would.
 func (n *Node) Close(ctx context.Context) error {
 	var errs []error
+	if n.survey != nil {
+		n.survey.Close()
+	}
 	if n.care != nil {
 		n.care.close()
 	}

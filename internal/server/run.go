@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/httpd"
-	"github.com/quorate-db/quorate/internal/auth"
 	"github.com/quorate-db/quorate/internal/distant"
 	"github.com/quorate-db/quorate/internal/etcdapi"
 	"github.com/quorate-db/quorate/internal/pki"
@@ -44,7 +43,7 @@ func Run(ctx context.Context, config Config, log *slog.Logger) error {
 }
 
 func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
-	p := &process{config: config, log: log, auditLogs: auth.NewAuditLogs()}
+	p := &process{config: config, log: log}
 	p.meter, p.etcdMetrics = p.newMetrics(), etcdapi.NewNodeMetrics()
 	if err := p.secure(); err != nil {
 		return err
@@ -94,7 +93,6 @@ type process struct {
 	shut        atomic.Bool          // the node does not serve clients, or is about to stop
 	etcdMetrics *etcdapi.NodeMetrics
 	stopEtcd    func(context.Context)
-	auditLogs   *auth.AuditLogs
 }
 
 // ignoreClosed forgives closing a listener that the mesh has closed already.
@@ -167,7 +165,6 @@ func (p *process) mesh(l net.Listener) func(*Identity, func(kv.NodeID) (string, 
 		if err != nil {
 			return nil, err
 		}
-		m.Handle(peer.MethodAudit, p.auditLogs.Serve)
 		m.Handle(peer.MethodEtcdURL, p.serveEtcdURL)
 		return m, nil
 	}

@@ -203,3 +203,13 @@ type Version struct {
 	Go      string `json:"go"`
 	Node    string `json:"node"`
 }
+
+// MissingNode is a node that is not part of a list from all nodes, because it did not answer.
+type MissingNode struct {
+	Node string `json:"node"`
+	Name string `json:"name"`
+	Why  string `json:"why"`
+}
+
+// MissingNodeOf returns the document for a missing node.
+func MissingNodeOf(m *kv.MissingNode) MissingNode { return MissingNode{nodeOf(m.Node), m.Name, m.Why} }

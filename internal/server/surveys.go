@@ -1,0 +1,28 @@
+package server
+
+import (
+	"github.com/quorate-db/quorate/internal/auth"
+	"github.com/quorate-db/quorate/internal/survey"
+	"github.com/quorate-db/quorate/kv"
+)
+
+// surveys holds what a node keeps for itself, and shows to the other nodes on request.
+type surveys struct {
+	survey    *survey.Survey
+	auditLogs *auth.AuditLogs
+}
+
+// openSurveys registers the questions that the node answers. The mesh has not started yet.
+func (n *Node) openSurveys() {
+	n.survey = survey.New(n.mesh, n.memberNames)
+	n.auditLogs = auth.NewAuditLogs(n.survey)
+}
+
+// memberNames returns the ids and names of the nodes that this node knows. It does not need the meta
+// leader.
+func (n *Node) memberNames() (out []kv.NodeInfo) {
+	for _, m := range n.machine.State().Members() {
+		out = append(out, kv.NodeInfo{ID: kv.NodeID(m.Id), Name: m.Name})
+	}
+	return out
+}
