@@ -33,7 +33,7 @@ type proposer struct {
 // outcome is exact: OutcomeNotApplied only if the command certainly is not and will not be
 // applied; OutcomeUnknown if it may be, now or later.
 func (r *Replica) Propose(ctx context.Context, data []byte, versions uint32) ([]byte, error) {
-	return r.propose(ctx, &proposal{command: kv.EntryCommand{Data: data, Versions: versions}})
+	return r.ProposeCommand(ctx, kv.EntryCommand{Data: data, Versions: versions}, 0)
 }
 
 // ProposeAfter is Propose for a command that needs kv.EntryFormatTransactions. The command uses

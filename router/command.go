@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -47,12 +48,23 @@ type command struct {
 	id         requestID // zero: none is sent
 	versions   uint32
 	format     uint32     // of the log entries that may hold it
-	after      kv.Version // see proposal
+	after      kv.Version // see proposal.Proposal
+	addsNoData bool       // a lock of a transaction that only reads or deletes
 	locksRange bool       // a step that locks the range of a condition
 	countsLive bool       // body has kvpb.Command.CountLive
 	impatient  bool       // fail at a lock instead of waiting for it
 	spread     bool       // a transaction names several keys, so attempts name the shard's generation
 	generation uint64     // the generation in data
+}
+
+// proposal returns the proposal of one attempt. data is the result of encode.
+func (c *command) proposal(data []byte) proposal.Proposal {
+	followsLock := c.after != 0
+	return proposal.Proposal{
+		EntryCommand:  kv.EntryCommand{Data: data, Versions: c.versions, Format: c.format},
+		After:         c.after,
+		SkipDiskCheck: followsLock || c.addsNoData,
+	}
 }
 
 // identify returns the id of a request: the caller's, or a new one. A caller's id without a

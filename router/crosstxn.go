@@ -230,19 +230,13 @@ func (a *crossAttempt) holds(k *kvpb.LockedKey) bool {
 
 // lockShard locks keys that lie in one shard.
 func (a *crossAttempt) lockShard(ctx context.Context, keys []*kvpb.LockedKey, wait bool) error {
-	// A leader whose disk is full accepts only steps that follow a version: their transaction has begun,
-	// and must end. Every version follows the first, so this exempts a transaction that adds no data.
-	var after kv.Version
-	if !kv.AddsData(a.txn) {
-		after = 1
-	}
 	c, err := newStep(kvpb.CommandKind_COMMAND_LOCK, &kvpb.Attempt{
 		Id: a.attempt.Id, Anchor: a.attempt.Anchor, Coordinator: a.attempt.Coordinator, Keys: keys,
-	}, after)
+	}, 0)
 	if err != nil {
 		return err
 	}
-	c.impatient = !wait
+	c.impatient, c.addsNoData = !wait, !kv.AddsData(a.txn)
 	c.locksRange = slices.ContainsFunc(keys, func(k *kvpb.LockedKey) bool { return len(k.EndKey) > 0 && !k.All })
 	at := attempts{r: a.r, op: OpWrite}
 	result, served, err := a.r.write(ctx, &at, c)

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/kv/planted"
@@ -28,15 +29,15 @@ func timeLeft(ctx context.Context) uint64 {
 }
 
 // forwardPropose sends a command to another node, once.
-func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.ShardID, p proposal, bound time.Duration) ([]byte, error) {
+func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.ShardID, p proposal.Proposal, bound time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
-	msg := &routerpb.ForwardPropose{Shard: uint64(shard), TimeoutUs: timeLeft(ctx), Versions: p.versions, Command: p.data}
-	if p.format >= kv.EntryFormatTransactions {
-		msg.After = proto.Uint64(uint64(p.after))
+	msg := &routerpb.ForwardPropose{Shard: uint64(shard), TimeoutUs: timeLeft(ctx), Versions: p.Versions, Command: p.Data}
+	if p.Format >= kv.EntryFormatTransactions {
+		msg.After = proto.Uint64(uint64(p.Pack()))
 	}
-	if p.format > kv.EntryFormatTransactions {
-		msg.Format = p.format
+	if p.Format > kv.EntryFormatTransactions {
+		msg.Format = p.Format
 	}
 	req, err := proto.Marshal(msg)
 	if err != nil {
@@ -110,9 +111,9 @@ func (r *Router) servePropose(ctx context.Context, req []byte) ([]byte, error) {
 	}
 	ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
 	defer cancel()
-	p := proposal{msg.Command, msg.Versions, msg.Format, kv.Version(msg.GetAfter())}
+	p := proposal.Unpack(kv.EntryCommand{Data: msg.Command, Versions: msg.Versions, Format: msg.Format}, kv.Version(msg.GetAfter()))
 	if msg.After != nil {
-		p.format = max(p.format, kv.EntryFormatTransactions)
+		p.Format = max(p.Format, kv.EntryFormatTransactions)
 	}
 	return r.proposeHere(ctx, shard, p)
 }

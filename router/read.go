@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/kv/planted"
@@ -114,11 +115,11 @@ func (r *Router) readHere(ctx context.Context, shard kv.ShardID, req *kvpb.ReadR
 }
 
 // settle has an idle shard apply an empty transaction, so that its last version rises to the
-// present, and above after (see proposal). The state as of earlier versions is then final.
+// present, and above after (see proposal.Proposal). The state as of earlier versions is then final.
 func (r *Router) settle(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, after *uint64) error {
-	p := proposal{data: emptyCommand(), versions: 1}
+	p := proposal.Proposal{EntryCommand: kv.EntryCommand{Data: emptyCommand(), Versions: 1}}
 	if after != nil {
-		p.format, p.after = kv.EntryFormatTransactions, kv.Version(*after)
+		p.Format, p.After = kv.EntryFormatTransactions, kv.Version(*after)
 	}
 	_, _, err := r.propose(ctx, a, d, p)
 	return err

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -130,6 +131,9 @@ type Options struct {
 	Map   Map
 	Peers Peers
 	Now   func() time.Time // wall clock, for request ids; nil = time.Now
+	// Propose has this node's replica apply a proposal, as Local.Propose does for a plain command. If
+	// nil, the router calls the methods of Local.
+	Propose func(ctx context.Context, shard kv.ShardID, p proposal.Proposal) ([]byte, error)
 	// Check returns an error for a command that this node's state machine would not apply. It
 	// is called before this node proposes a command of another node, which may run another
 	// release. If nil, every command is proposed.
@@ -191,6 +195,7 @@ type network struct {
 // ownReplicas gives access to this node's replicas.
 type ownReplicas struct {
 	local   Local
+	submit  func(context.Context, kv.ShardID, proposal.Proposal) ([]byte, error)
 	expirer Expirer // may be nil
 }
 
@@ -198,7 +203,7 @@ type ownReplicas struct {
 func New(o Options) *Router {
 	r := &Router{
 		self:        o.Self,
-		ownReplicas: ownReplicas{o.Local, o.Expirer},
+		ownReplicas: ownReplicas{o.Local, o.Propose, o.Expirer},
 		shards:      o.Map,
 		network:     network{o.Peers, o.RoundTrip},
 		now:         o.Now,
@@ -208,6 +213,9 @@ func New(o Options) *Router {
 		timing:      o.Timing.withDefaults(),
 		limits:      o.Limits.withDefaults(),
 		level:       o.level(),
+	}
+	if r.submit == nil {
+		r.submit = o.proposeThroughLocal
 	}
 	if r.now == nil {
 		r.now = time.Now

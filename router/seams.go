@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -44,6 +45,20 @@ type Local interface {
 type FormatProposer interface {
 	// ProposeCommand is ProposeAfter for a command that names the entry format that it needs.
 	ProposeCommand(ctx context.Context, shard kv.ShardID, command kv.EntryCommand, after kv.Version) ([]byte, error)
+}
+
+// proposeThroughLocal stands in for Options.Propose. It picks the method of Local that fits the format.
+func (o *Options) proposeThroughLocal(ctx context.Context, shard kv.ShardID, p proposal.Proposal) ([]byte, error) {
+	if p.Format <= kv.EntryFormatPlain {
+		return o.Local.Propose(ctx, shard, p.Data, p.Versions)
+	}
+	if local, ok := o.Local.(FormatProposer); ok {
+		return local.ProposeCommand(ctx, shard, p.EntryCommand, p.Pack())
+	}
+	if p.Format > kv.EntryFormatTransactions {
+		return nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "this node's replicas cannot write log entries of format %d", p.Format)
+	}
+	return o.Local.ProposeAfter(ctx, shard, p.Data, p.Versions, p.Pack())
 }
 
 // Map is this node's view of the shard map. It may be behind, and may then have gaps. Callers

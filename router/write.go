@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/kv/planted"
@@ -129,7 +130,7 @@ func (r *Router) write(ctx context.Context, a *attempts, c *command) (*kvpb.Resu
 		if err == nil {
 			data := c.encode(d.Generation)
 			a.generation = c.generation
-			result, served, err = r.propose(ctx, a, d, proposal{data, c.versions, c.format, c.after})
+			result, served, err = r.propose(ctx, a, d, c.proposal(data))
 		}
 		if err == nil && result.Status == kvpb.Status_STATUS_OK && len(result.Txns) != len(c.txns) {
 			err = kv.Errorf(kv.CodeInternal, kv.OutcomeUnknown, "shard %s answered %d transactions with %d results", served.Shard, len(c.txns), len(result.Txns))
@@ -164,38 +165,20 @@ func (r *Router) write(ctx context.Context, a *attempts, c *command) (*kvpb.Resu
 	}
 }
 
-// proposal is an encoded command, the number of versions that it uses, and the entry format that it
-// needs. From kv.EntryFormatTransactions on, its versions are greater than after.
-type proposal struct {
-	data     []byte
-	versions uint32
-	format   uint32
-	after    kv.Version
-}
-
 // proposeHere has this node's replica propose a command.
-func (r *Router) proposeHere(ctx context.Context, shard kv.ShardID, p proposal) ([]byte, error) {
+func (r *Router) proposeHere(ctx context.Context, shard kv.ShardID, p proposal.Proposal) ([]byte, error) {
 	if r.expirer != nil {
-		if err := r.expirer.BeforeWrite(ctx, shard, kv.EntryCommand{Data: p.data, Versions: p.versions, Format: p.format}); err != nil {
+		if err := r.expirer.BeforeWrite(ctx, shard, p.EntryCommand); err != nil {
 			return nil, err
 		}
 	}
-	if p.format <= kv.EntryFormatPlain {
-		return r.local.Propose(ctx, shard, p.data, p.versions)
-	}
-	if local, ok := r.local.(FormatProposer); ok {
-		return local.ProposeCommand(ctx, shard, kv.EntryCommand{Data: p.data, Versions: p.versions, Format: p.format}, p.after)
-	}
-	if p.format > kv.EntryFormatTransactions {
-		return nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "this node's replicas cannot write log entries of format %d", p.format)
-	}
-	return r.local.ProposeAfter(ctx, shard, p.data, p.versions, p.after)
+	return r.submit(ctx, shard, p)
 }
 
 // propose makes one attempt to have the leader of d apply a command. If the leader answers that
 // another shard owns the keys, or that the shard cannot apply the command now, propose returns an
 // error beside the result. Every other answer is only a result.
-func (r *Router) propose(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, p proposal) (*kvpb.Result, kv.Served, error) {
+func (r *Router) propose(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, p proposal.Proposal) (*kvpb.Result, kv.Served, error) {
 	shard := kv.ShardID(d.Shard)
 	node := a.target(d)
 	served := kv.Served{Shard: shard, Node: node}

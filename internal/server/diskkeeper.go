@@ -117,8 +117,7 @@ func (k *diskKeeper) admit(r *raftnode.Replica, command []byte) error {
 	if err == nil {
 		return nil
 	}
-	// Locks do not show what their transaction writes. The router marks those of one that only deletes
-	// as if it had begun already.
+	// A lock does not show what its transaction writes. If that adds no data, its proposal skips this check.
 	var c kvpb.Command
 	if proto.Unmarshal(command, &c) != nil || c.Kind == kvpb.CommandKind_COMMAND_LOCK || addsData(&c) {
 		return err

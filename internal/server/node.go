@@ -139,15 +139,16 @@ func (n *Node) open(ctx context.Context) error {
 	n.control.Register()
 	local := n.shards.Local(n.disk.keeper.admit)
 	n.router = router.New(router.Options{
-		Self:   n.identity.Node(),
-		Local:  local,
-		Map:    n.shards.Map(),
-		Peers:  routerPeers{n.mesh},
-		Now:    n.world.Now,
-		Check:  store.CheckCommand,
-		Logger: n.log,
-		Hooks:  n.world.Hooks.Router,
-		Level:  n.Level,
+		Self:    n.identity.Node(),
+		Local:   local,
+		Propose: local.Submit,
+		Map:     n.shards.Map(),
+		Peers:   routerPeers{n.mesh},
+		Now:     n.world.Now,
+		Check:   store.CheckCommand,
+		Logger:  n.log,
+		Hooks:   n.world.Hooks.Router,
+		Level:   n.Level,
 
 		RoundTrip: n.relay().RoundTrip,
 		History:   n.history,

@@ -4,53 +4,49 @@ import (
 	"context"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/raftnode"
 )
 
-// localShards is this node's replicas as the router uses them.
-type localShards struct {
+// Local implements router.Local with this node's replicas.
+type Local struct {
 	host        *raftnode.Host
 	loads       *loads
 	revocations *revocations
 	admit       func(*raftnode.Replica, []byte) error
 }
 
-func (l localShards) Propose(ctx context.Context, shard kv.ShardID, command []byte, versions uint32) ([]byte, error) {
-	r, err := l.replicaFor(shard, command)
-	if err != nil {
-		return nil, err
-	}
-	answer, err := r.Propose(ctx, command, versions)
-	if err == nil {
-		l.loads.of(shard).wrote(command, versions)
-	}
-	return answer, err
-}
-
-func (l localShards) ProposeAfter(ctx context.Context, shard kv.ShardID, command []byte, versions uint32, after kv.Version) ([]byte, error) {
-	return l.ProposeCommand(ctx, shard, kv.EntryCommand{Data: command, Versions: versions, Format: kv.EntryFormatTransactions}, after)
-}
-
-func (l localShards) ProposeCommand(ctx context.Context, shard kv.ShardID, command kv.EntryCommand, after kv.Version) ([]byte, error) {
-	// Without after, the command begins a transaction. A transaction over shards that has begun
-	// may end on a full disk, because others wait for its locks.
+// Submit has a shard apply a proposal, and returns the encoded result. It is router.Options.Propose.
+func (l Local) Submit(ctx context.Context, shard kv.ShardID, p proposal.Proposal) ([]byte, error) {
 	r, err := l.replica(shard)
-	if after == 0 {
-		r, err = l.replicaFor(shard, command.Data)
-	}
 	if err != nil {
 		return nil, err
 	}
-	answer, err := l.revocations.propose(ctx, r, command, after)
-	if err == nil {
-		l.loads.of(shard).wrote(command.Data, command.Versions)
+	// If this node does not lead, the replica's error names the leader.
+	if leader, _ := r.Leader(); leader == r.ID().Node && !p.SkipDiskCheck {
+		if err := l.admit(r, p.Data); err != nil {
+			return nil, err
+		}
 	}
-	return answer, err
+	result, err := l.revocations.propose(ctx, r, p)
+	if err == nil {
+		l.loads.of(shard).wrote(p.Data, p.Versions)
+	}
+	return result, err
 }
 
-func (l localShards) CloseThrough(ctx context.Context, shard kv.ShardID, through kv.Version, command []byte) (bool, error) {
+func (l Local) Propose(ctx context.Context, shard kv.ShardID, command []byte, versions uint32) ([]byte, error) {
+	return l.Submit(ctx, shard, proposal.Proposal{EntryCommand: kv.EntryCommand{Data: command, Versions: versions}})
+}
+
+func (l Local) ProposeAfter(ctx context.Context, shard kv.ShardID, data []byte, versions uint32, after kv.Version) ([]byte, error) {
+	command := kv.EntryCommand{Data: data, Versions: versions, Format: kv.EntryFormatTransactions}
+	return l.Submit(ctx, shard, proposal.Unpack(command, after))
+}
+
+func (l Local) CloseThrough(ctx context.Context, shard kv.ShardID, through kv.Version, command []byte) (bool, error) {
 	r, err := l.replica(shard)
 	if err != nil {
 		return false, err
@@ -59,7 +55,7 @@ func (l localShards) CloseThrough(ctx context.Context, shard kv.ShardID, through
 }
 
 // replica returns the replica of a data shard.
-func (l localShards) replica(shard kv.ShardID) (*raftnode.Replica, error) {
+func (l Local) replica(shard kv.ShardID) (*raftnode.Replica, error) {
 	r, ok := l.host.Replica(shard)
 	if !ok {
 		return nil, noReplica(shard)
@@ -70,20 +66,7 @@ func (l localShards) replica(shard kv.ShardID) (*raftnode.Replica, error) {
 	return r, nil
 }
 
-// replicaFor is replica for the command of a new request. It returns an error if this node leads the
-// shard and the disks have no room for the command.
-func (l localShards) replicaFor(shard kv.ShardID, command []byte) (*raftnode.Replica, error) {
-	r, err := l.replica(shard)
-	if err != nil {
-		return nil, err
-	}
-	if leader, _ := r.Leader(); leader == r.ID().Node { // if this node does not lead, the replica's answer names the leader
-		err = l.admit(r, command)
-	}
-	return r, err
-}
-
-func (l localShards) ReadIndex(ctx context.Context, shard kv.ShardID) error {
+func (l Local) ReadIndex(ctx context.Context, shard kv.ShardID) error {
 	r, ok := l.host.Replica(shard)
 	if !ok {
 		return noReplica(shard)
@@ -91,7 +74,7 @@ func (l localShards) ReadIndex(ctx context.Context, shard kv.ShardID) error {
 	return r.ReadIndex(ctx)
 }
 
-func (l localShards) Read(shard kv.ShardID, req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
+func (l Local) Read(shard kv.ShardID, req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
 	r, ok := l.host.Replica(shard)
 	if !ok {
 		return nil, noReplica(shard)
@@ -111,7 +94,7 @@ func (l localShards) Read(shard kv.ShardID, req *kvpb.ReadRequest) (*kvpb.ReadRe
 	return resp, nil
 }
 
-func (l localShards) Leader(shard kv.ShardID) (kv.NodeID, bool) {
+func (l Local) Leader(shard kv.ShardID) (kv.NodeID, bool) {
 	r, ok := l.host.Replica(shard)
 	if !ok {
 		return 0, false
@@ -123,7 +106,7 @@ func (l localShards) Leader(shard kv.ShardID) (kv.NodeID, bool) {
 	return leader, known
 }
 
-func (l localShards) AwaitRecent(ctx context.Context, shard kv.ShardID, bound time.Duration) error {
+func (l Local) AwaitRecent(ctx context.Context, shard kv.ShardID, bound time.Duration) error {
 	r, ok := l.host.Replica(shard)
 	if !ok {
 		return noReplica(shard)
@@ -131,7 +114,7 @@ func (l localShards) AwaitRecent(ctx context.Context, shard kv.ShardID, bound ti
 	return r.AwaitRecent(ctx, bound)
 }
 
-func (l localShards) AwaitApplied(ctx context.Context, shard kv.ShardID, index uint64) error {
+func (l Local) AwaitApplied(ctx context.Context, shard kv.ShardID, index uint64) error {
 	r, ok := l.host.Replica(shard)
 	if !ok {
 		return noReplica(shard)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/raftnode"
@@ -65,7 +66,7 @@ func (s *sweeper) revoke(ctx context.Context, r *raftnode.Replica, c *kvpb.Comma
 		if s.level() >= kv.Level4 {
 			command.Format = kv.EntryFormat4
 		}
-		data, err = s.revocations.propose(ctx, r, command, 0)
+		data, err = s.revocations.propose(ctx, r, proposal.Proposal{EntryCommand: command})
 	}
 	var result kvpb.Result
 	if err == nil {
@@ -106,21 +107,21 @@ func (w *revocations) any() bool {
 }
 
 // propose is r.ProposeCommand, but refuses locks that would be in the way of a revocation.
-func (w *revocations) propose(ctx context.Context, r *raftnode.Replica, command kv.EntryCommand, after kv.Version) ([]byte, error) {
+func (w *revocations) propose(ctx context.Context, r *raftnode.Replica, p proposal.Proposal) ([]byte, error) {
 	var c kvpb.Command
 	shard := r.ID().Shard
-	if w.any() && firstField(command.Data) == uint64(kvpb.CommandKind_COMMAND_LOCK) && proto.Unmarshal(command.Data, &c) == nil {
+	if w.any() && firstField(p.Data) == uint64(kvpb.CommandKind_COMMAND_LOCK) && proto.Unmarshal(p.Data, &c) == nil {
 		if lock := w.before(shard, c.Attempt, time.Now()); lock != nil {
 			return proto.Marshal(&kvpb.Result{Status: kvpb.Status_STATUS_LOCKED, Detail: "the lease of a key is being revoked", Attempt: lock})
 		}
 	}
-	answer, err := r.ProposeCommand(ctx, command, after)
+	answer, err := r.ProposeCommand(ctx, p.EntryCommand, p.After)
 	locked := firstField(answer) == uint64(kvpb.Status_STATUS_LOCKED)
 	var result kvpb.Result
-	if err != nil || command.Format < kv.EntryFormat3 || !locked && !w.any() {
+	if err != nil || p.Format < kv.EntryFormat3 || !locked && !w.any() {
 		return answer, err
 	}
-	if proto.Unmarshal(command.Data, &c) != nil || proto.Unmarshal(answer, &result) != nil {
+	if proto.Unmarshal(p.Data, &c) != nil || proto.Unmarshal(answer, &result) != nil {
 		return answer, nil
 	}
 	for _, txn := range c.Txns {

@@ -102,8 +102,8 @@ func (s *Set) Replica(shard kv.ShardID) (*raftnode.Replica, Machine, error) {
 
 // Local returns the replicas as the router sees them. admit refuses a new command that this node
 // would propose if the disks have no room for it.
-func (s *Set) Local(admit func(r *raftnode.Replica, command []byte) error) router.Local {
-	return localShards{s.host, s.loads, &s.revocations, admit}
+func (s *Set) Local(admit func(r *raftnode.Replica, command []byte) error) Local {
+	return Local{s.host, s.loads, &s.revocations, admit}
 }
 
 // Replicas returns the replicas as the control plane sees them.
