@@ -27,14 +27,14 @@ func TestWatchNoticesSilence(t *testing.T) {
 		}
 		c.locked(func() { c.fault = silent(2) })
 		for cut := time.Now(); next().Waiting != "shard 3: timeout"; {
-			if time.Since(cut) > feedSilence+feedBeat {
+			if time.Since(cut) > 9*time.Second {
 				t.Fatal("the watch seems to be current")
 			}
 		}
 	})
 }
 
-// A client that polls a quiet range for less than tailWait at a time still advances.
+// A client that polls a quiet range for less than five seconds at a time still advances.
 func TestShortPollsAdvance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, "m")

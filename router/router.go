@@ -229,9 +229,7 @@ func New(o Options) *Router {
 	r.leaders.nodes = map[kv.ShardID]kv.NodeID{}
 	r.handlers.init(r.limits)
 	r.background.init(Limits{ForwardsMax: r.limits.UnlocksMax})
-	r.watches.history = o.History
-	r.watches.init(Limits{ForwardsMax: feedSourcesMax})
-	r.watches.tails.init(Limits{ForwardsMax: tailsMax})
+	r.watches.init(r, o.History)
 	return r
 }
 
@@ -250,7 +248,6 @@ func (r *Router) Close() {
 	r.handlers.close()
 	r.background.close()
 	r.watches.close()
-	r.watches.tails.close()
 }
 
 // bounded adds the default deadline to ctx if it has none.

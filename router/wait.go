@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/router/routerpb"
 )
 
 // turnWait is how long the leader of a shard keeps a request that waits for a key to be removed. After
@@ -36,7 +37,7 @@ func (r *Router) TxnWait(ctx context.Context, txn *kvpb.Txn, id *kvpb.RequestID,
 		}
 		written, err := r.Txn(ctx, txn, id)
 		last = last || id != nil && written.Replayed // the caller was refused before
-		if key := inTheWay(txn, written.Result); key != nil && !last {
+		if key := blockingKey(txn, written.Result); key != nil && !last {
 			refused = true
 			if err = r.awaitRemoval(ctx, key, began, wait, still); err == nil {
 				continue
@@ -51,9 +52,9 @@ func (r *Router) TxnWait(ctx context.Context, txn *kvpb.Txn, id *kvpb.RequestID,
 	}
 }
 
-// inTheWay returns the key because of which a transaction was refused, if it can succeed once that key
+// blockingKey returns the key because of which a transaction was refused, if it can succeed once that key
 // was removed.
-func inTheWay(txn *kvpb.Txn, result *kvpb.TxnResult) []byte {
+func blockingKey(txn *kvpb.Txn, result *kvpb.TxnResult) []byte {
 	if result.GetStatus() != kvpb.Status_STATUS_CONDITION_FAILED {
 		return nil
 	}
@@ -66,10 +67,10 @@ func inTheWay(txn *kvpb.Txn, result *kvpb.TxnResult) []byte {
 // awaitRemoval returns when a key does not exist and no request has waited for that longer than this
 // one, which began at began. It also returns when the time to wait is over.
 func (r *Router) awaitRemoval(ctx context.Context, key []byte, began time.Time, wait time.Duration, still func() error) error {
-	defer r.watches.sources.Add(-1)
-	if r.watches.sources.Add(1) > feedSourcesMax {
+	if !r.watches.feeds.Reserve(1) {
 		return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "too many requests wait at this node: use another one")
 	}
+	defer r.watches.feeds.Release(1)
 	ctx, cancel := context.WithDeadline(ctx, began.Add(wait))
 	defer cancel()
 	t := &kvpb.Tail{Start: key, End: append(key[:len(key):len(key)], 0)}
@@ -77,7 +78,8 @@ func (r *Router) awaitRemoval(ctx context.Context, key []byte, began time.Time, 
 		if err := still(); err != nil {
 			return err
 		}
-		resp, err := r.tail(ctx, t, turnWait, max(time.Since(began), time.Microsecond))
+		waitedUs := max(time.Since(began).Microseconds(), 1)
+		resp, err := r.sendTail(ctx, &routerpb.ForwardTail{Tail: t, WaitUs: uint64(turnWait.Microseconds()), WaitedUs: uint64(waitedUs)})
 		switch {
 		case time.Since(began) >= wait:
 			return nil

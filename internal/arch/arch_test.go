@@ -18,7 +18,8 @@ import (
 const module = "github.com/quorate-db/quorate"
 
 // arrows lists, for each package, the packages of this repository that its non-test code may
-// import. An entry covers subpackages without their own entry. Everything may import kv.
+// import. An entry covers subpackages without their own entry. Everything may import kv and
+// internal/pause.
 var arrows = map[string][]string{
 	"kv":                       {"kv"},
 	"store":                    {"kv", "store", "internal/reread"},
@@ -30,6 +31,8 @@ var arrows = map[string][]string{
 	"internal/reread":          {},
 	"internal/pebblepace":      {},
 	"router":                   {"kv", "router", "internal/proposal"},
+	"router/internal/watch":    {"kv", "router/routerpb"},
+	"internal/pause":           {},
 	"internal/proposal":        {"kv"},
 	"placement":                {"kv", "placement", "internal/access"},
 	"placement/meta":           {"kv", "placement/metapb", "internal/access"},
@@ -172,7 +175,7 @@ func forbidden(rel string, imports, allowed []string) []string {
 	var bad []string
 	for _, imp := range imports {
 		target, ours := strings.CutPrefix(imp, module+"/")
-		if !ours || within(target, "kv") || within(target, rel) {
+		if !ours || within(target, "kv") || target == "internal/pause" || within(target, rel) {
 			continue
 		}
 		if !slices.ContainsFunc(allowed, func(a string) bool { return within(target, a) }) {

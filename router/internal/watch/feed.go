@@ -1,4 +1,4 @@
-package router
+package watch
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/router/routerpb"
 )
 
 const (
@@ -31,9 +32,9 @@ const (
 	feedCloseMin = 5 * time.Second
 	// feedSilence is after what time without an answer a shard counts as not available.
 	feedSilence = tailWait + 3*tailCheck
-	// feedSourcesMax bounds the shards that the feeds of a node tail at the same time. Each is an
+	// SourcesMax bounds the shards that the feeds of a node tail at the same time. Each is an
 	// open request, and another node reads only 4,096 of them.
-	feedSourcesMax = 4000
+	SourcesMax = 4000
 	// feedPause is how long a feed pauses after each request before it sends more. The feeds of a node
 	// take turns, so that together they send some 1,000 requests a second at most.
 	feedPause = time.Millisecond
@@ -46,7 +47,7 @@ const (
 // exactly once, and none above it. It moves on to the smallest version through which the changes of
 // all its sources are known. One goroutine uses it; its calls have others.
 type feed struct {
-	r        *Router
+	feeds    *Feeds
 	ctx      context.Context
 	keysOnly bool
 	touches  bool
@@ -85,14 +86,14 @@ type tailAnswer struct {
 }
 
 // runFeed passes on the changes of some ranges above a version until use returns false, ctx ends or
-// there is an error. It passes on a mark every second.
-func (r *Router) runFeed(ctx context.Context, f *feed, spans []kv.Span, use func(kv.Changes) bool) error {
+// there is an error. It reports its progress every second.
+func (fs *Feeds) runFeed(ctx context.Context, f *feed, spans []kv.Span, use func(kv.Changes) bool) error {
 	ctx, cancel := context.WithCancel(ctx)
-	f.r, f.ctx, f.closed, f.answers = r, ctx, time.Now(), make(chan tailAnswer)
+	f.feeds, f.ctx, f.closed, f.answers = fs, ctx, time.Now(), make(chan tailAnswer)
 	defer func() {
 		cancel()
 		f.calls.Wait()
-		r.watches.sources.Add(-int64(len(f.sources)))
+		fs.Release(len(f.sources))
 	}()
 	for _, s := range spans {
 		if err := f.add(s.Start, s.End, f.at); err != nil {
@@ -121,13 +122,13 @@ func (f *feed) run(use func(kv.Changes) bool) error {
 		case <-pause.C:
 		case <-beat.C:
 			blocked := f.waiting()
-			f.r.watches.block(blocked)
+			f.feeds.block(blocked)
 			if !use(kv.Changes{Through: f.at, Waiting: waitingFor(blocked)}) {
 				return nil
 			}
 		case <-f.ctx.Done():
 			return f.ctx.Err()
-		case <-f.r.handlers.closing:
+		case <-f.feeds.Closing:
 			err = errDraining()
 		}
 		pause.Stop()
@@ -148,18 +149,17 @@ func (f *feed) begins() bool {
 }
 
 // closeEvery returns how often a feed closes all shards through the newest version.
-func (r *Router) closeEvery() time.Duration {
-	if r.watches.history == nil {
+func (fs *Feeds) closeEvery() time.Duration {
+	if fs.History == nil {
 		return feedClose
 	}
-	return min(max(r.watches.history()/10, feedCloseMin), feedClose)
+	return min(max(fs.History()/10, feedCloseMin), feedClose)
 }
 
 // add adds sources for a range whose changes up to a version are known, one for each shard.
 func (f *feed) add(start, end []byte, through kv.Version) error {
-	parts := f.r.shards.Overlapping(start, end)
-	if n := int64(max(len(parts), 1)); f.r.watches.sources.Add(n) > feedSourcesMax {
-		f.r.watches.sources.Add(-n)
+	parts := f.feeds.Cluster.Overlapping(start, end)
+	if !f.feeds.Reserve(max(len(parts), 1)) {
 		return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNone, "this node watches too many shards: use another node, or watch a smaller range")
 	}
 	for i := range max(len(parts), 1) {
@@ -205,7 +205,7 @@ func (f *feed) ask() time.Duration {
 			target = max(target, kv.Version(s.changes[n-1].Item.Version))
 		}
 	}
-	if since := time.Since(f.closed); since > feedCloseMin && since > f.r.closeEvery() {
+	if since := time.Since(f.closed); since > feedCloseMin && since > f.feeds.closeEvery() {
 		target, f.closed = newest, time.Now()
 	}
 	sent, share := 0, f.share()
@@ -221,7 +221,7 @@ func (f *feed) ask() time.Duration {
 		}
 	}
 	if sent > 0 {
-		f.next = f.r.watches.sent(sent)
+		f.next = f.feeds.sent(sent)
 		if f.watches != nil {
 			f.next = f.next.Add(time.Duration(f.watches.Load()) * feedPausePerWatch)
 		}
@@ -231,7 +231,7 @@ func (f *feed) ask() time.Duration {
 
 // share returns about how many bytes of changes a source may hold.
 func (f *feed) share() int {
-	return min(f.bytes/len(f.sources), feedsBytes/int(f.r.watches.sources.Load()))
+	return min(f.bytes/len(f.sources), feedsBytes/int(f.feeds.sources.Load()))
 }
 
 // call asks for the changes of a source: the next ones, or all through a version.
@@ -251,18 +251,30 @@ func (f *feed) call(s *source, through kv.Version) {
 		a := tailAnswer{of: s, closing: through != 0}
 		ctx, cancel := context.WithTimeout(f.ctx, tailWait+kv.RequestTimeoutDefault)
 		defer cancel()
-		if !a.closing {
-			a.resp, a.err = f.r.tail(ctx, t, wait, 0)
-		} else if a.resp, a.err = f.r.tailThrough(ctx, t, through); a.err == nil && len(a.resp.Changes) == 0 && a.resp.Through < uint64(through) {
-			if _, _, a.err = f.r.closeShard(ctx, s.start, through); a.err == nil {
-				a.resp, a.err = f.r.tail(ctx, t, 0, 0)
-			}
+		if a.closing {
+			a.resp, a.err = f.tailThrough(ctx, t, through)
+		} else {
+			a.resp, a.err = f.feeds.Cluster.Tail(ctx, &routerpb.ForwardTail{Tail: t, WaitUs: uint64(wait.Microseconds())})
 		}
 		select {
 		case f.answers <- a:
 		case <-f.ctx.Done():
 		}
 	})
+}
+
+// tailThrough sends a tail that does not wait, and has an idle shard closed through a version. A leader
+// of an older release ignores that part of the request, and then needs another one.
+func (f *feed) tailThrough(ctx context.Context, t *kvpb.Tail, through kv.Version) (*kvpb.ReadResponse, error) {
+	cluster := f.feeds.Cluster
+	resp, err := cluster.Tail(ctx, &routerpb.ForwardTail{Tail: t, Close: uint64(through)})
+	if err != nil || len(resp.Changes) > 0 || resp.Through >= uint64(through) {
+		return resp, err
+	}
+	if err := cluster.CloseShard(ctx, t.Start, through); err != nil {
+		return nil, err
+	}
+	return cluster.Tail(ctx, &routerpb.ForwardTail{Tail: t})
 }
 
 // note adds an answer to its source. Answers may overtake each other. An error ends the watch.
@@ -274,8 +286,8 @@ func (f *feed) note(a tailAnswer) error {
 		s.waiting = false
 	}
 	if s.err = nil; a.err != nil {
-		if s.err = asError(a.err); s.err.Retryable() && s.err.Code != kv.CodeDraining {
-			f.next = time.Now().Add(f.r.timing.BackoffMax)
+		if s.err = kv.AsError(a.err); s.err.Retryable() && s.err.Code != kv.CodeDraining {
+			f.next = time.Now().Add(f.feeds.Backoff)
 			return nil
 		}
 		return s.err
@@ -308,7 +320,7 @@ func (f *feed) note(a tailAnswer) error {
 // observeHeld reports how long the changes that are returned now have waited for other shards, if
 // they have.
 func (f *feed) observeHeld() {
-	if hook := f.r.hooks.WatchHeld; hook != nil && !f.held.IsZero() {
+	if hook := f.feeds.Held; hook != nil && !f.held.IsZero() {
 		hook(time.Since(f.held))
 	}
 	f.held = time.Time{}
@@ -325,7 +337,7 @@ func (f *feed) waiting() *kv.Error {
 		if s.err != nil {
 			err = *s.err
 		}
-		if d, ok := f.r.shards.Lookup(s.start); ok && err.Shard == 0 {
+		if d, ok := f.feeds.Cluster.Lookup(s.start); ok && err.Shard == 0 {
 			err.Shard = kv.ShardID(d.Shard)
 		}
 		return &err
