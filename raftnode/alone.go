@@ -4,43 +4,43 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 // standAlone ends the log with a configuration that has this replica as its only voter,
 // if Options.Alone asks for it. The replica is elected then and commits all that its log
 // has. The entry is of a new term, so that nothing of the lost members' terms counts any
 // more. A replica without any state is left as it is. It may be repeated.
-func (r *Replica) standAlone() error {
+func (s *logStore) standAlone() error {
+	r := s.r
 	if r.host.opts.Alone == nil {
 		return nil
 	}
-	last, err := r.store.LastIndex()
+	last, err := s.LastIndex()
 	if err != nil || last == 0 {
 		return err
 	}
-	members, err := r.lastMembers(last)
+	members, err := s.lastMembers(last)
 	if err != nil || len(members) == 0 || len(members) == 1 && members[0] == (kv.Member{ID: r.id, Voter: true}) {
 		return err
 	}
 	if err := r.host.opts.Alone(r.id, members); err != nil {
 		return err
 	}
-	var l raft.Log
-	if err := r.store.GetLog(last, &l); err != nil {
+	var l adapter.Entry
+	if err := s.GetLog(last, &l); err != nil {
 		return err
 	}
-	term, err := r.store.GetUint64(keyCurrentTerm)
-	if err != nil && err.Error() != "not found" { // the library tells it by the text as well
+	term, err := s.Term(adapter.KeyCurrentTerm)
+	if err != nil {
 		return err
 	}
 	term = max(term, l.Term) + 1
-	err = r.store.SetUint64(keyCurrentTerm, term)
+	err = s.SetUint64(adapter.KeyCurrentTerm, term)
 	if err == nil {
-		err = r.store.StoreLog(&raft.Log{
-			Index: last + 1, Term: term, Type: raft.LogConfiguration, Data: EncodeMembers([]kv.Member{{ID: r.id, Voter: true}}),
+		err = s.StoreLog(&adapter.Entry{
+			Index: last + 1, Term: term, Type: adapter.EntryConfiguration, Data: EncodeMembers([]kv.Member{{ID: r.id, Voter: true}}),
 		})
 	}
 	if err != nil {
@@ -50,17 +50,17 @@ func (r *Replica) standAlone() error {
 }
 
 // lastMembers returns the newest configuration in the log, or else that of the state.
-func (r *Replica) lastMembers(last uint64) ([]kv.Member, error) {
-	applied := r.machine.Applied()
+func (s *logStore) lastMembers(last uint64) ([]kv.Member, error) {
+	applied := s.r.machine.Applied()
 	config := applied.Config
 	for index := last; index > applied.Index; index-- {
-		var l raft.Log
-		if err := r.store.GetLog(index, &l); errors.Is(err, raft.ErrLogNotFound) {
+		var l adapter.Entry
+		if err := s.GetLog(index, &l); errors.Is(err, adapter.ErrNoEntry) {
 			break
 		} else if err != nil {
 			return nil, err
 		}
-		if l.Type == raft.LogConfiguration {
+		if l.Type == adapter.EntryConfiguration {
 			config = l.Data
 			break
 		}
@@ -68,12 +68,12 @@ func (r *Replica) lastMembers(last uint64) ([]kv.Member, error) {
 	if len(config) == 0 {
 		return nil, nil
 	}
-	return DecodeMembers(r.id.Shard, config)
+	return DecodeMembers(s.r.id.Shard, config)
 }
 
 // Blank reports whether the replica runs without having ever received anything: neither
 // members nor entries.
 func (r *Replica) Blank() bool {
 	inst := r.inst.Load()
-	return inst != nil && inst.raft.LastIndex() == 0 && r.machine.Applied().Index == 0
+	return inst != nil && inst.LastIndex() == 0 && r.machine.Applied().Index == 0
 }

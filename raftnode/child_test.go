@@ -11,6 +11,8 @@ import (
 
 	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -78,8 +80,8 @@ func TestShardBornOfASplit(t *testing.T) {
 		for node := kv.NodeID(1); node <= 3; node++ {
 			c.create(node, childShard, 1, nil)
 		}
-		if r := c.replicaOf(1, childShard); r.snaps.flushedIndex() != kv.ChildStartIndex {
-			t.Fatalf("flushed up to %d", r.snaps.flushedIndex())
+		if r := c.replicaOf(1, childShard); r.snaps.Flushed().Index != kv.ChildStartIndex {
+			t.Fatalf("flushed up to %d", r.snaps.Flushed().Index)
 		}
 		l := c.childLeader()
 		c.mustPut(l, "a", "1")
@@ -165,10 +167,10 @@ func TestAppendsOvertakeAtTheStartOfALog(t *testing.T) {
 		ctx, cancel := within(time.Second)
 		defer cancel()
 		data, err := peer.Call(ctx, c.nodes[l.id.Node].mesh, follower.id.Node, peer.MethodAppendEntries,
-			encodeAppend(envelope{from: l.id, to: follower.id}, again))
+			adapter.EncodeAppend(wire.Envelope{From: l.id, To: follower.id}, again))
 		var answer raft.AppendEntriesResponse
 		if err == nil {
-			err = decodeAppendResponse(data, &answer)
+			err = adapter.DecodeAppendResponse(data, &answer)
 		}
 		if err != nil || !answer.Success {
 			t.Fatalf("the first entry again: %+v, %v", answer, err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -156,11 +157,11 @@ func (h *Host) askClocks(replicas ...*Replica) {
 			continue
 		}
 		sent := time.Now()
-		h.opts.Mesh.Send(node, peer.MethodClock, []byte{wireFormat}, sent.Add(clockInterval), func(resp []byte, err error) {
-			in := wireReader{rest: resp}
-			in.format()
-			ms := int64(in.fixed64())
-			if err == nil && !in.failed {
+		h.opts.Mesh.Send(node, peer.MethodClock, []byte{wire.Format}, sent.Add(clockInterval), func(resp []byte, err error) {
+			in := wire.Reader{Rest: resp}
+			in.Format()
+			ms := int64(in.Fixed64())
+			if err == nil && !in.Failed {
 				h.clocks.learn(node, ms, sent, time.Now())
 			}
 		})
@@ -168,5 +169,9 @@ func (h *Host) askClocks(replicas ...*Replica) {
 }
 
 func (h *Host) handleClock(_ kv.NodeID, _ []byte, reply func([]byte, error)) {
-	reply(binary.LittleEndian.AppendUint64([]byte{wireFormat}, uint64(h.opts.Now().UnixMilli())), nil)
+	reply(binary.LittleEndian.AppendUint64([]byte{wire.Format}, uint64(h.opts.Now().UnixMilli())), nil)
 }
+
+// Time is NowMs, and reports whether the time advances. It stands still while the clocks of a
+// majority are not known.
+func (r *Replica) Time() (ms int64, advances bool) { return r.now() }

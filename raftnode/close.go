@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // CloseThrough returns when the shard will never write anything at or below a version, except for
@@ -35,9 +34,9 @@ func (r *Replica) ProposeLast(ctx context.Context, data []byte) ([]byte, error) 
 // is a later leader, it may be using versions below a later ceiling.
 //
 // The caller holds the turn, and versions are those of the present term.
-func (r *Replica) answerClosed(g *group) {
-	v, applied := &r.proposer.versions, r.machine.Applied()
-	inFlight := v.last > applied.LastVersion && !planted.On(planted.ClosedInFlight)
+func (w *proposer) answerClosed(g *group) {
+	v, applied := &w.versions, w.r.machine.Applied()
+	inFlight := v.last > applied.LastVersion
 	if applied.Term != g.term || inFlight {
 		return
 	}
@@ -45,9 +44,7 @@ func (r *Replica) answerClosed(g *group) {
 		if !p.closes || p.after > applied.Ceiling {
 			return false
 		}
-		if !planted.On(planted.ClosedForgotten) {
-			v.closed = max(v.closed, p.after)
-		}
+		v.closed = max(v.closed, p.after)
 		g.versions -= uint64(p.command.Versions)
 		p.answer <- proposed{}
 		return true

@@ -95,7 +95,7 @@ func TestFormerLeaderClosesNothing(t *testing.T) {
 		closes := func() bool {
 			p := &proposal{closes: true, after: machineOf(l).Applied().LastVersion + 1, answer: make(chan proposed, 1)}
 			g.members = []*proposal{p}
-			l.answerClosed(g)
+			l.proposer.answerClosed(g)
 			return len(p.answer) == 1
 		}
 		if closes() {

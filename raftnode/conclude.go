@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 // concludeBatch bounds the entries that are applied together.
@@ -18,7 +16,7 @@ const concludeBatch = 256
 // It refuses (kv.CodeConflict) while the replica knows a leader. It may be repeated.
 func (r *Replica) Conclude(ctx context.Context) error {
 	done := make(chan error, 1)
-	if !r.tell(func() { done <- r.conclude() }) {
+	if !r.enqueue(func() { done <- r.conclude() }) {
 		return r.errStopped()
 	}
 	select {
@@ -26,7 +24,7 @@ func (r *Replica) Conclude(ctx context.Context) error {
 		return err
 	case <-ctx.Done():
 		return r.errWaited(ctx, "apply the rest of the log")
-	case <-r.kept:
+	case <-r.supervisorDone:
 		return r.errStopped()
 	}
 }
@@ -41,11 +39,11 @@ func (r *Replica) conclude() error {
 	case led:
 		return withShard(r.id, kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "shard %s has a leader: %s", r.id.Shard, leader))
 	}
-	if err := r.stopInstance(installStop); err != nil {
+	if err := r.stopInstance(restartStopTimeout); err != nil {
 		r.fail(replicaFailed, err)
 		return err
 	}
-	if err := r.applyRest(); err != nil {
+	if err := applyRest(r.store); err != nil {
 		r.fail(replicaFailed, err)
 		return err
 	}
@@ -54,26 +52,25 @@ func (r *Replica) conclude() error {
 }
 
 // applyRest applies what the log has beyond the state, while Raft does not run.
-func (r *Replica) applyRest() error {
-	last, err := r.store.LastIndex()
+func (s *logStore) applyRest() error {
+	r := s.r
+	s.AwaitWrite()
+	last, err := s.LastIndex()
 	if err != nil {
 		return err
 	}
-	if planted.On(planted.SuccessorWithoutRest) {
-		return nil
-	}
 	for next := r.machine.Applied().Index + 1; next <= last; {
-		var logs []*raft.Log
+		var logs []*adapter.Entry
 		for ; next <= last && len(logs) < concludeBatch; next++ {
-			l := &raft.Log{}
-			if err := r.store.GetLog(next, l); err != nil {
+			l := &adapter.Entry{}
+			if err := s.GetLog(next, l); err != nil {
 				return fmt.Errorf("replica %s: read Raft log entry %d: %w", r.id, next, err)
 			}
-			if l.Type == raft.LogCommand || l.Type == raft.LogConfiguration {
+			if l.Type == adapter.EntryCommand || l.Type == adapter.EntryConfiguration {
 				logs = append(logs, l)
 			}
 		}
-		fsm{r}.ApplyBatch(logs)
+		owner{r: r}.Apply(adapter.DecodeEntries(r.id.Shard, logs))
 		if err := r.refusal(r.standing.get().MayApply()); err != nil && !r.gone() {
 			return err
 		}

@@ -4,17 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
-)
-
-// keyLastVoteTerm and keyLastVoteCand are where the library keeps its last vote.
-var (
-	keyLastVoteTerm = []byte("LastVoteTerm")
-	keyLastVoteCand = []byte("LastVoteCand")
 )
 
 // cutProblem returns the problem of a log that ends before what had been synced to it (R16).
@@ -32,18 +24,16 @@ func cutProblem(c standing.Cut) *kv.Problem {
 
 // checkLog compares the log with its mark. It is called once, before anything changes
 // the log.
-func (r *Replica) checkLog() error {
-	if planted.On(planted.AckBeforeSync) || planted.On(planted.VoteForgotten) {
-		return nil // it would hide the planted fault
-	}
+func (s *logStore) checkLog() error {
+	r := s.r
 	known := r.host.marks.get(r.id)
-	if err := r.checkVote(known.voted); err != nil {
+	if err := s.checkVote(known.voted); err != nil {
 		return err
 	}
-	if err := r.dropDamagedEnd(); err != nil {
+	if err := s.dropDamagedEnd(); err != nil {
 		return err
 	}
-	end, err := r.logEnd()
+	end, err := s.logEnd()
 	if err != nil {
 		return err
 	}
@@ -57,13 +47,13 @@ func (r *Replica) checkLog() error {
 
 // logEnd returns where the log ends. A state that a leader has sent may be ahead of the log that it
 // replaces.
-func (r *Replica) logEnd() (position, error) {
-	last, err := r.store.inner.LastIndex()
+func (s *logStore) logEnd() (position, error) {
+	last, err := s.inner.LastIndex()
 	if err != nil {
 		return position{}, err
 	}
-	end, err := r.positionAt(last)
-	applied := r.machine.Applied()
+	end, err := s.positionAt(last)
+	applied := s.r.machine.Applied()
 	if at := (position{applied.Term, applied.Index}); end.before(at) {
 		end = at
 	}
@@ -122,52 +112,44 @@ func (h *Host) destroyAgain(records []StoredRecord) ([]StoredRecord, error) {
 // checkOwnVote returns an error if the replica must not vote for itself. An only voter asks no other
 // replica, so nothing else can stop it. The entries that its log has lost may have made voters of the
 // other members, and those may have a leader.
-func (r *Replica) checkOwnVote() error {
-	if cut, ok := r.standing.get().Cut(); ok && !cut.Lost && len(r.members()) > 1 {
-		return fmt.Errorf("replica %s: its log was cut short, so it waits for another member to lead", r.id)
+func (s *logStore) checkOwnVote() error {
+	if cut, ok := s.r.standing.get().Cut(); ok && !cut.Lost && len(s.r.members()) > 1 {
+		return fmt.Errorf("replica %s: its log was cut short, so it waits for another member to lead", s.r.id)
 	}
 	return nil
 }
 
 // checkVote makes up for a vote that is missing in the log store: the replica could vote
 // a second time in that term, so it begins in the next.
-func (r *Replica) checkVote(voted uint64) error {
-	stored, err := r.stableUint64(keyLastVoteTerm)
+func (s *logStore) checkVote(voted uint64) error {
+	stored, err := s.Term(adapter.KeyLastVoteTerm)
 	if err != nil || stored >= voted {
 		return err
 	}
-	term, err := r.stableUint64(keyCurrentTerm)
+	term, err := s.Term(adapter.KeyCurrentTerm)
 	if err != nil || term > voted {
 		return err
 	}
-	r.log.Error("a vote is missing in the Raft log store, which was damaged while the node was down; going on from the next term", "term", voted)
-	return r.store.Guarded.SetUint64(keyCurrentTerm, voted+1)
-}
-
-// stableUint64 reads a stable value, zero if it was never set.
-func (r *Replica) stableUint64(key []byte) (uint64, error) {
-	value, err := r.store.GetUint64(key)
-	if err != nil && err.Error() == "not found" { // as the library has it
-		return 0, nil
-	}
-	return value, err
+	s.r.log.Error("a vote is missing in the Raft log store, which was damaged while the node was down; going on from the next term", "term", voted)
+	return s.guarded.Guarded.SetUint64(adapter.KeyCurrentTerm, voted+1)
 }
 
 // positionAt returns the position of a log entry, zero if there is none.
-func (r *Replica) positionAt(index uint64) (position, error) {
-	first, err := r.store.FirstIndex()
+func (s *logStore) positionAt(index uint64) (position, error) {
+	first, err := s.FirstIndex()
 	if err != nil || index == 0 || index < first {
 		return position{}, err
 	}
-	var l raft.Log
-	if err := r.store.inner.GetLog(index, &l); err != nil {
-		return position{}, fmt.Errorf("replica %s: read Raft log entry %d: %w", r.id, index, err)
+	var l adapter.Entry
+	if err := s.inner.GetLog(index, &l); err != nil {
+		return position{}, fmt.Errorf("replica %s: read Raft log entry %d: %w", s.r.id, index, err)
 	}
 	return position{l.Term, index}, nil
 }
 
 // appended is called with what was synced to the log.
-func (r *Replica) appended(l *raft.Log) {
+func (s *logStore) appended(l *adapter.Entry) {
+	r := s.r
 	end := position{l.Term, l.Index}
 	r.host.marks.change(r.id, func(k *mark) {
 		if k.end.before(end) {
@@ -187,26 +169,27 @@ func (r *Replica) appended(l *raft.Log) {
 	}
 }
 
-// shortening is called before entries are deleted. If that moves the log's end back, as when a
+// beforeDelete is called before entries are deleted. If that moves the log's end back, as when a
 // leader replaces entries that were never committed, the mark is changed first: after a crash
 // in between, the log must not look as if it had been cut.
-func (r *Replica) shortening(from, to uint64) error {
-	last, err := r.store.LastIndex()
+func (s *logStore) beforeDelete(from, to uint64) error {
+	r := s.r
+	last, err := s.LastIndex()
 	if _, cut := r.standing.get().Cut(); err != nil || last == 0 || to < last || from > last || cut {
 		return err
 	}
-	first, err := r.store.FirstIndex()
+	first, err := s.FirstIndex()
 	if err != nil {
 		return err
 	}
 	// The library also removes old entries, from the first one on, while it replaces others.
-	if r.store.lenient.Load() && from > first && from <= r.machine.Applied().Index {
+	if s.Started() && from > first && from <= r.machine.Applied().Index {
 		err := fmt.Errorf("the leader replaces entry %d, but the state contains it: "+
 			"a recovery of the shard was begun here and given up, or other nodes have lost acknowledged writes", from)
 		r.fail(replicaFailed, err)
 		return err
 	}
-	end, err := r.positionAt(from - 1)
+	end, err := s.positionAt(from - 1)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 // cut removes the last entries from the log of a stopped node.
@@ -217,11 +218,11 @@ func TestForgottenVote(t *testing.T) {
 		id := 1 + 2 + 3 - old.id.Node - l.id.Node
 		c.down(id)
 		log := c.nodes[id].logs.store(c.members(testShard, 3)[id-1].ID)
-		voted, err := log.GetUint64(keyLastVoteTerm)
+		voted, err := log.GetUint64(adapter.KeyLastVoteTerm)
 		if err != nil || voted == 0 {
 			t.Fatalf("node %s has not voted: %d, %v", id, voted, err)
 		}
-		for _, key := range [][]byte{keyLastVoteTerm, keyCurrentTerm} {
+		for _, key := range [][]byte{adapter.KeyLastVoteTerm, adapter.KeyCurrentTerm} {
 			if err := log.SetUint64(key, voted-1); err != nil {
 				t.Fatal(err)
 			}

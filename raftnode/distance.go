@@ -5,35 +5,17 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/raftnode/peer"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 )
 
-// nearby is the round trip below which nodes count as in one room.
+// nearby is the round trip below which nodes count as local.
 const nearby = 10 * time.Millisecond
-
-// roundTrip returns the measured round trip to a node, 0 if it is not known.
-func roundTrip(mesh peer.Mesh, node kv.NodeID) (d time.Duration) {
-	if relay, ok := mesh.(*peer.Relay); ok {
-		d, _ = relay.RoundTrip(node)
-	}
-	return d
-}
-
-// allowance returns what a timeout adds for one round trip to a node. Until the distance is measured,
-// as while a cluster is founded, the node may be anywhere.
-func allowance(mesh peer.Mesh, node kv.NodeID) time.Duration {
-	d := roundTrip(mesh, node)
-	if _, measures := mesh.(*peer.Relay); measures && d == 0 {
-		return peer.RoundTripMax
-	}
-	return 2 * d
-}
 
 // farthestVoter returns the longest measured round trip to a voter, apart from one on the given node.
 func (r *Replica) farthestVoter(except kv.NodeID) (d time.Duration) {
 	for _, m := range r.members() {
 		if m.Voter && m.ID.Node != except {
-			d = max(d, roundTrip(r.host.opts.Mesh, m.ID.Node))
+			d = max(d, wire.RoundTrip(r.host.opts.Mesh, m.ID.Node))
 		}
 	}
 	return d
@@ -44,7 +26,7 @@ func (r *Replica) majorityTrip() time.Duration {
 	trips := make([]time.Duration, 0, 8)
 	for _, m := range r.members() {
 		if m.Voter {
-			trips = append(trips, roundTrip(r.host.opts.Mesh, m.ID.Node))
+			trips = append(trips, wire.RoundTrip(r.host.opts.Mesh, m.ID.Node))
 		}
 	}
 	if len(trips) == 0 {
@@ -64,17 +46,17 @@ const (
 
 // followDistance adapts the proposer to the distance of the majority. The caller is a lane that
 // holds the turn.
-func (r *Replica) followDistance() {
-	trip := r.majorityTrip()
+func (w *proposer) followDistance() {
+	trip := w.r.majorityTrip()
 	if trip < nearby {
 		trip = 0
 	}
-	r.proposer.queue.space(trip / entriesPerTrip)
-	if trip > 0 && !r.proposer.widened {
-		r.proposer.widened = true
+	w.queue.space(trip / entriesPerTrip)
+	if trip > 0 && !w.widened {
+		w.widened = true
 		for range distantLanes - entriesInFlight {
-			r.wg.Add(1)
-			go r.lane()
+			w.r.wg.Add(1)
+			go w.lane()
 		}
 	}
 }

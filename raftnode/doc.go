@@ -1,6 +1,6 @@
 // Package raftnode is the Raft side of one node. A Host runs the node's replicas. A Replica is
 // one server of one shard's Raft group: it proposes commands, confirms read indexes, takes and
-// moves snapshots, and changes the group's membership. Only this package and raftlog import
+// moves snapshots, and changes the group's membership. Only internal/adapter and raftlog import
 // hashicorp/raft.
 //
 // # Structure of a replica
@@ -15,8 +15,8 @@
 // The host and its replicas:
 //
 //	host.go, host_replicas.go     open and close the host; create and destroy replicas
-//	replica.go, instance.go       the supervisor; one run of raft.Raft
-//	statemachine.go, fsm.go       the machine's interface; its adapter to the library
+//	replica.go, start.go          the supervisor; what precedes each run of Raft
+//	statemachine.go, owner.go     the machine's interface; what Raft asks of its replica
 //	record.go, configuration.go   a replica's stored record; its members
 //	membership.go                 add, promote and remove members; transfer leadership
 //	permit.go                     what a replica may do; internal/standing has the rules
@@ -26,17 +26,15 @@
 //
 //	propose.go, queue.go          group commands into entries
 //	versions.go, close.go         assign versions; close a shard through a version
-//	clock.go, time.go             the leader's bounded clock (R8)
-//	ownlog.go                     write the leader's log while followers write theirs
-//	readindex.go, terms.go        confirm read indexes (R7)
+//	clock.go                      the leader's bounded clock (R8)
+//	readindex.go, probe.go        confirm read indexes (R7)
 //	freshness.go                  bound the age of stale reads
 //
 // Messages:
 //
-//	transport.go, pipeline.go     send the library's requests
-//	gather.go                     batch messages to one peer
-//	handlers.go, inbox.go         receive requests; decide on votes (R14)
-//	wire.go                       encoding
+//	handlers.go                   receive requests; decide on votes
+//	internal/adapter              run the library; send and batch its requests
+//	internal/wire                 encoding
 //
 // Logs and snapshots:
 //
@@ -50,7 +48,7 @@
 // Failures:
 //
 //	failover.go                   start an election early when the leader is gone
-//	stall.go, slowdisk.go, aside.go
+//	stall.go, slowdisk.go, sideline.go
 //	                              disks that hang or are slow (R13)
 //	room.go                       full disks
 //	marks.go, cutlog.go, logcheck.go
@@ -59,7 +57,12 @@
 //	doubt.go                      old copies of a data directory (R18)
 //	alone.go, conclude.go         continue after a majority is lost
 //
-// Helpers: logger.go, slot.go, waiters.go. Faults for tests: planted_on.go, planted_off.go.
+// Helpers: distance.go, waiters.go. Faults for tests: seams.go, planted_on.go, planted_off.go.
+//
+// # Words
+//
+// A log is truncated on purpose, and cut by damage. A mark records how far a log was synced. A probe
+// asks another replica for its term and progress. A placeholder is the entry that begins an empty log.
 //
 // # Invariants
 //

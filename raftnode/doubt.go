@@ -2,7 +2,7 @@ package raftnode
 
 import (
 	"context"
-	"math"
+	"encoding/binary"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -25,6 +26,9 @@ type hostDoubt struct {
 	calls atomic.Uint64 // of Doubt
 	open  atomic.Bool   // settleDoubts runs
 }
+
+// doubter ends the doubt of one replica.
+type doubter struct{ r *Replica }
 
 // Doubt makes all replicas, and those created soon, assume that they have forgotten what they
 // acknowledged, as after the disk or the whole machine was put back to an earlier state (R18).
@@ -61,16 +65,16 @@ func (h *Host) settleDoubts() {
 		doubts := h.doubt.calls.Load()
 		var round sync.WaitGroup
 		for _, r := range h.Replicas() {
-			if r.unsettled() {
+			if (doubter{r}).unsettled() {
 				last = time.Now()
-				round.Go(func() { r.settleDoubt(doubts) })
+				round.Go(func() { doubter{r}.settle(doubts) })
 			}
 		}
 		round.Wait()
 		h.mu.Lock()
 		over := time.Since(last) >= doubtLinger && h.doubt.calls.Load() == doubts
 		for _, r := range h.replicas {
-			over = over && !r.unsettled()
+			over = over && !doubter{r}.unsettled()
 		}
 		h.doubt.open.Store(!over)
 		h.mu.Unlock()
@@ -85,16 +89,17 @@ func (h *Host) settleDoubts() {
 	}
 }
 
-func (r *Replica) unsettled() bool {
-	s := r.standing.get()
+func (d doubter) unsettled() bool {
+	s := d.r.standing.get()
 	return s.InDoubt() && s.Failure() == nil
 }
 
-// settleDoubt ends the doubt if the replica has everything that was acknowledged: it has caught up
+// settle ends the doubt if the replica has everything that was acknowledged: it has caught up
 // with a leader, or no voter's log is newer than its own.
-func (r *Replica) settleDoubt(doubts uint64) {
+func (d doubter) settle(doubts uint64) {
+	r := d.r
 	if r.standing.get().Forked(facts{r}) {
-		r.tell(r.dropOwnEntries) // if the queue is full, the next round asks again
+		r.enqueue(d.dropOwnEntries) // if the queue is full, the next round asks again
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, r.host.opts.Timing.Election)
@@ -102,7 +107,7 @@ func (r *Replica) settleDoubt(doubts uint64) {
 	if _, led := r.Leader(); led {
 		// Each majority that this replica may have been part of must include one that answers.
 		voters := r.voterIDs()
-		if r.ReadIndex(ctx) == nil && r.learnFloor(ctx, doubts, voters, (len(voters)+1)/2) {
+		if r.ReadIndex(ctx) == nil && d.learnFloor(ctx, doubts, voters, (len(voters)+1)/2) {
 			r.standing.note(standing.Event{Kind: standing.Settle, Doubt: doubts})
 		}
 		return
@@ -110,26 +115,27 @@ func (r *Replica) settleDoubt(doubts uint64) {
 	if _, member := r.member(r.id); !member {
 		return // it does not know the voters yet
 	}
-	newest, voters, err := r.newestLog(ctx)
-	if err != nil || !r.learnFloor(ctx, doubts, voters, len(voters)) {
+	newest, voters, err := d.newestLog(ctx)
+	if err != nil || !d.learnFloor(ctx, doubts, voters, len(voters)) {
 		return
 	}
 	r.standing.note(standing.Event{Kind: standing.LearnLogs, Position: newest.forStanding()})
-	if own, err := r.logEnd(); err == nil && !own.before(newest) {
+	if own, err := r.store.logEnd(); err == nil && !own.before(newest) {
 		r.standing.note(standing.Event{Kind: standing.Settle, Doubt: doubts})
 	}
 }
 
 // learnFloor asks the other voters for their terms, and reports whether enough have answered: need, or
 // all of them. A candidate stores its term before it asks for votes, even if it never writes an entry.
-func (r *Replica) learnFloor(ctx context.Context, doubts uint64, voters []kv.ServerID, need int) bool {
+func (d doubter) learnFloor(ctx context.Context, doubts uint64, voters []kv.ServerID, need int) bool {
+	r := d.r
 	if r.standing.get().KnowsFloor(doubts) {
 		return true
 	}
 	others := slices.DeleteFunc(voters, func(id kv.ServerID) bool { return id == r.id })
-	answers := make(chan termsAnswer, len(others))
+	answers := make(chan probeResult, len(others))
 	for _, id := range others {
-		r.host.terms.ask(id, func(a termsAnswer) { answers <- a })
+		r.host.prober.ask(id, func(a probeResult) { answers <- a })
 	}
 	floor, answered := uint64(0), 0
 	for range others {
@@ -142,7 +148,7 @@ func (r *Replica) learnFloor(ctx context.Context, doubts uint64, voters []kv.Ser
 			return false
 		}
 	}
-	end, err := r.logEnd()
+	end, err := r.store.logEnd()
 	if err != nil || answered < min(need, len(others)) {
 		return false
 	}
@@ -155,17 +161,18 @@ func (r *Replica) learnFloor(ctx context.Context, doubts uint64, voters []kv.Ser
 
 // dropOwnEntries ends the replica's leadership, and removes the entries that it has proposed and not
 // applied. Another voter has those that are committed. Only the supervisor calls it.
-func (r *Replica) dropOwnEntries() {
+func (d doubter) dropOwnEntries() {
+	r := d.r
 	if !r.standing.get().Forked(facts{r}) {
 		return
 	}
 	r.restartInstance("its node may have been put back to an earlier state", func() error {
-		r.store.own.wait(math.MaxUint64)
+		r.store.AwaitWrite()
 		last, err := r.store.LastIndex()
 		kept := last
 		for ; err == nil && kept > r.machine.Applied().Index; kept-- {
 			var at position
-			if at, err = r.positionAt(kept); at.term != r.standing.get().Led() {
+			if at, err = r.store.positionAt(kept); at.term != r.standing.get().Led() {
 				break
 			}
 		}
@@ -180,7 +187,8 @@ func (r *Replica) dropOwnEntries() {
 // newestLog returns where the newest log of the other voters ends, and those voters, if all of them
 // answer. The replica may have forgotten changes of the membership, so it also asks the voters that the
 // others name.
-func (r *Replica) newestLog(ctx context.Context) (newest position, others []kv.ServerID, err error) {
+func (d doubter) newestLog(ctx context.Context) (newest position, others []kv.ServerID, err error) {
+	r := d.r
 	asked := map[kv.ServerID]bool{r.id: true}
 	for voters := r.voterIDs(); len(voters) > 0; voters = voters[1:] {
 		to := voters[0]
@@ -188,38 +196,28 @@ func (r *Replica) newestLog(ctx context.Context) (newest position, others []kv.S
 			continue
 		}
 		asked[to], others = true, append(others, to)
-		resp, err := peer.Call(ctx, r.host.opts.Mesh, to.Node, peer.MethodLogEnd, envelope{from: r.id, to: to}.append(nil))
+		resp, err := peer.Call(ctx, r.host.opts.Mesh, to.Node, peer.MethodLogEnd, wire.Envelope{From: r.id, To: to}.Append(nil))
 		if err != nil {
 			return newest, nil, err
 		}
-		in := wireReader{rest: resp}
-		in.format()
-		if end := (position{in.uvarint(), in.uvarint()}); newest.before(end) {
+		in := wire.Reader{Rest: resp}
+		in.Format()
+		if end := (position{in.Uvarint(), in.Uvarint()}); newest.before(end) {
 			newest = end
 		}
-		for len(in.rest) > 0 && !in.failed {
-			voters = append(voters, in.serverID())
+		for len(in.Rest) > 0 && !in.Failed {
+			voters = append(voters, in.ServerID())
 		}
-		if err := in.done("end of a log"); err != nil {
+		if err := in.Done("end of a log"); err != nil {
 			return newest, nil, err
 		}
 	}
 	return newest, others, nil
 }
 
-// voterIDs returns the voters of the newest configuration.
-func (r *Replica) voterIDs() (ids []kv.ServerID) {
-	for _, m := range r.members() {
-		if m.Voter {
-			ids = append(ids, m.ID)
-		}
-	}
-	return ids
-}
-
 // handleLogEnd answers from memory with the log's end and the voters. The mark includes what a cut log
 // has lost, but lacks the last entries before a crash.
-func (r *Replica) handleLogEnd(_ envelope, _ *wireReader, reply func([]byte, error)) error {
+func (r *Replica) handleLogEnd(_ wire.Envelope, _ *wire.Reader, reply func([]byte, error)) error {
 	began := r.logBegan.Load()
 	if began == nil {
 		return r.errStopped()
@@ -230,9 +228,9 @@ func (r *Replica) handleLogEnd(_ envelope, _ *wireReader, reply func([]byte, err
 			end = at
 		}
 	}
-	resp := appendUvarint(appendUvarint([]byte{wireFormat}, end.term), end.index)
+	resp := binary.AppendUvarint(binary.AppendUvarint([]byte{wire.Format}, end.term), end.index)
 	for _, id := range r.voterIDs() {
-		resp = appendServerID(resp, id)
+		resp = wire.AppendServerID(resp, id)
 	}
 	reply(resp, nil)
 	return nil
@@ -247,9 +245,9 @@ func (h *Host) vouchedBy(node kv.NodeID) error {
 	return nil
 }
 
-// doubtProblem returns the problem of a replica in doubt that has no leader, nil for any other.
-func (r *Replica) doubtProblem() *kv.Problem {
-	if _, led := r.Leader(); led || !r.standing.get().InDoubt() || !r.host.Doubting() {
+// problem returns the problem of a replica in doubt that has no leader, nil for any other.
+func (d doubter) problem() *kv.Problem {
+	if _, led := d.r.Leader(); led || !d.r.standing.get().InDoubt() || !d.r.host.Doubting() {
 		return nil
 	}
 	return &kv.Problem{Code: "log-cut-short", Severity: kv.SeverityWarning,

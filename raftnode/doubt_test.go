@@ -8,6 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -55,7 +57,7 @@ func TestRestoredNodeDoesNotVoteTwice(t *testing.T) {
 		})
 		c.down(1)
 		c.down(3)
-		if err := c.nodes[1].logs.store(serverOn(1)).SetUint64(keyCurrentTerm, won); err != nil {
+		if err := c.nodes[1].logs.store(serverOn(1)).SetUint64(adapter.KeyCurrentTerm, won); err != nil {
 			t.Fatal(err)
 		}
 		c.up(1)
@@ -64,10 +66,10 @@ func TestRestoredNodeDoesNotVoteTwice(t *testing.T) {
 		c.until("the doubt ends", time.Minute, func() bool { return !c.nodes[3].host.Doubting() })
 
 		granted := func(term uint64) bool {
-			end, _ := c.replica(2).logEnd()
-			b := ballot{term: term, lastIndex: end.index, lastTerm: end.term, transfer: true}
-			resp, err := peer.Call(c.t.Context(), c.nodes[2].mesh, 3, peer.MethodRequestVote, encodeBallot(envelope{from: serverOn(2), to: serverOn(3)}, b))
-			_, granted, _ := decodeVote(resp)
+			end, _ := c.replica(2).store.logEnd()
+			b := wire.Ballot{Term: term, LastIndex: end.index, LastTerm: end.term, Transfer: true}
+			resp, err := peer.Call(c.t.Context(), c.nodes[2].mesh, 3, peer.MethodRequestVote, wire.EncodeBallot(wire.Envelope{From: serverOn(2), To: serverOn(3)}, b))
+			_, granted, _ := wire.DecodeVote(resp)
 			return err == nil && granted
 		}
 		c.net.SetFilter(func(from, to kv.NodeID, m peer.Method, _ []byte) bool {

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -38,16 +36,16 @@ func (h *Host) replaceLeadersOn(node kv.NodeID, quiet time.Duration) {
 			continue
 		}
 		inst := r.inst.Load()
-		if rank, ok := r.rank(leader); ok && inst != nil && time.Since(inst.raft.LastContact()) >= quiet {
-			term := inst.raft.CurrentTerm()
+		if rank, ok := r.rank(leader); ok && inst != nil && time.Since(inst.LastContact()) >= quiet {
+			term := inst.Term()
 			stagger := electionStagger + r.farthestVoter(node)
-			h.later(time.Duration(rank)*stagger+rand.N(electionJitter), func() { r.succeed(leader, term) })
+			h.later(time.Duration(rank)*stagger+rand.N(electionJitter), func() { r.standEarly(leader, term) })
 		}
 	}
 }
 
 // rank orders the voters without gone, differently for each shard, so that the
-// shards of a dead node do not all go to the same one. False: no voter.
+// shards of a dead node do not all go to the same one. It returns false if this replica has no vote.
 func (r *Replica) rank(gone kv.ServerID) (int, bool) {
 	var nodes []kv.NodeID
 	for _, m := range r.members() {
@@ -83,12 +81,12 @@ func (h *Host) later(d time.Duration, f func()) {
 	h.timers[t] = struct{}{}
 }
 
-// succeed starts an election unless another leader is known or another candidate has stood
+// standEarly starts an election unless another leader is known or another candidate has stood
 // since gone led in term; at most once in an election timeout.
-func (r *Replica) succeed(gone kv.ServerID, term uint64) {
+func (r *Replica) standEarly(gone kv.ServerID, term uint64) {
 	inst := r.inst.Load()
 	leader, ok := r.leader()
-	if inst == nil || ok && leader != gone || r.standing.mute() || inst.raft.CurrentTerm() != term {
+	if inst == nil || ok && leader != gone || r.standing.mute() || inst.Term() != term {
 		return
 	}
 	if r.host.SlowDisk() > 0 {
@@ -96,16 +94,16 @@ func (r *Replica) succeed(gone kv.ServerID, term uint64) {
 	}
 	now := time.Now()
 	r.mu.Lock()
-	recent := now.Sub(r.hurried) < r.host.opts.Timing.Election
+	recent := now.Sub(r.lastEarlyElection) < r.host.opts.Timing.Election
 	if !recent {
-		r.hurried = now
+		r.lastEarlyElection = now
 	}
 	r.mu.Unlock()
 	if recent {
 		return
 	}
 	r.log.Info("the leader is gone; standing for election", "leader", gone.Node)
-	inst.timeoutNow()
+	inst.TimeoutNow()
 }
 
 // Stand has the replica start an election at once, as if its leader's process had
@@ -113,7 +111,7 @@ func (r *Replica) succeed(gone kv.ServerID, term uint64) {
 // replica without a configuration does not stand (R3).
 func (r *Replica) Stand() {
 	if inst := r.inst.Load(); inst != nil && !r.standing.mute() && len(r.members()) > 0 {
-		inst.timeoutNow()
+		inst.TimeoutNow()
 	}
 }
 
@@ -136,7 +134,7 @@ func (r *Replica) StandUntilLed(ctx context.Context) error {
 			return nil
 		}
 		// A candidate waits for votes already.
-		if inst := r.inst.Load(); inst != nil && inst.raft.State() == raft.Follower && r.majorityRuns(ctx, r.members()) {
+		if inst := r.inst.Load(); inst != nil && inst.Role() == kv.RoleFollower && r.majorityRuns(ctx, r.members()) {
 			r.Stand()
 		}
 		select {
@@ -164,7 +162,7 @@ func (r *Replica) majorityRuns(ctx context.Context, members []kv.Member) bool {
 			need--
 		default:
 			asked++
-			r.host.terms.ask(m.ID, func(a termsAnswer) { answers <- a.known })
+			r.host.prober.ask(m.ID, func(a probeResult) { answers <- a.known })
 		}
 	}
 	for ; need > 0 && asked > 0; asked-- {

@@ -10,14 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
-// tickInterval is how often a host looks after its replicas.
+// tickInterval is the period of the chores that a host does for all replicas.
 const tickInterval = time.Second
 
 // entriesInFlight is how many entries of a leader may be on their way at the same time. Each may
@@ -30,8 +29,8 @@ const entriesInFlight = 2
 type Host struct {
 	opts   Options
 	log    *slog.Logger
-	terms  *terms
-	gather *gatherer
+	prober *prober
+	gather *adapter.Gatherer
 	clocks clocks
 	stages *semaphore.Weighted // snapshots that are being received
 	marks  *marks
@@ -42,8 +41,8 @@ type Host struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // the host's own goroutines
 
-	changes slot        // Create and Destroy, one at a time
-	leaving atomic.Bool // HandOver was called
+	changes *semaphore.Weighted // Create and Destroy, one at a time
+	leaving atomic.Bool         // HandOver was called
 	doubt   hostDoubt
 
 	mu       sync.Mutex
@@ -64,11 +63,11 @@ func Open(ctx context.Context, opts Options) (*Host, error) {
 	h := &Host{
 		opts:     opts,
 		log:      opts.Logger.With("node", opts.Node.String()),
-		terms:    &terms{mesh: opts.Mesh, timeout: opts.Timing.Heartbeat / 4, vouched: opts.Vouched, peers: map[kv.NodeID]*termsPeer{}},
-		gather:   newGatherer(opts.Mesh, opts.Timing.Heartbeat/2),
+		prober:   &prober{mesh: opts.Mesh, timeout: opts.Timing.Heartbeat / 4, vouched: opts.Vouched, peers: map[kv.NodeID]*probeQueue{}},
+		gather:   adapter.NewGatherer(opts.Mesh, opts.Timing.Heartbeat/2),
 		clocks:   clocks{samples: map[kv.NodeID]clockSample{}},
 		stages:   semaphore.NewWeighted(stagesMax),
-		changes:  newSlot(),
+		changes:  semaphore.NewWeighted(1),
 		logs:     newLogBudget(opts.LogBudget),
 		replicas: map[kv.ShardID]*Replica{}, incomplete: map[kv.ServerID]bool{},
 		timers: map[*time.Timer]struct{}{},
@@ -80,6 +79,7 @@ func Open(ctx context.Context, opts Options) (*Host, error) {
 	}
 	h.handle()
 	h.marks = openMarks(opts.FS, opts.Dir, h.log, opts.Node)
+	plantHost(h)
 	if records, err = h.destroyAgain(records); err != nil {
 		return nil, fmt.Errorf("raftnode: %w", err)
 	}
@@ -158,10 +158,10 @@ func (h *Host) start(record Record) error {
 	if err != nil {
 		return err
 	}
-	if record.Kind == Durable && r.machine.Applied().Index > 0 && !planted.On(planted.ChildBeforeFlush) {
+	if record.Kind == Durable && r.machine.Applied().Index > 0 {
 		// A split may have made the state a moment ago. The log that follows must not be on disk
 		// before it.
-		if err := r.machine.Flush(); err != nil {
+		if err := flushNewState(r.machine); err != nil {
 			return errors.Join(fmt.Errorf("write the state of %s to disk: %w", record.ID, err), r.store.close())
 		}
 	}
@@ -206,10 +206,10 @@ func (h *Host) launch(r *Replica) error {
 	h.replicas[r.id.Shard] = r
 	h.doubtLateLocked(r, empty)
 	h.mu.Unlock()
-	go r.keep()
+	go r.supervise()
 	for range entriesInFlight {
 		r.wg.Add(1)
-		go r.lane()
+		go r.proposer.lane()
 	}
 	return nil
 }
@@ -227,12 +227,12 @@ func (h *Host) newReplica(record Record, machine StateMachine, store LogStore) *
 	r.snaps = &snapshots{r: r, sending: map[int]time.Time{}}
 	r.proposer.queue.wake = make(chan struct{}, 1)
 	r.proposer.turn = make(chan struct{}, 1)
-	r.reader.r = r
-	r.transfers.change = newSlot()
+	r.reader.r, r.proposer.r, r.repair.r = r, r, r
+	r.transfers.change = semaphore.NewWeighted(1)
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
-	r.kept = make(chan struct{})
+	r.supervisorDone = make(chan struct{})
 	r.ended = make(chan struct{})
-	r.observed = make(chan raft.Observation, 1)
+	r.roleChanged = make(chan struct{}, 1)
 	r.jobs = make(chan func(), supervisorJobsMax)
 	return r
 }
@@ -251,10 +251,11 @@ func (h *Host) Close(ctx context.Context) error {
 	}
 	h.mu.Unlock()
 	h.cancel()
-	if err := h.changes.take(ctx); err != nil { // a Create or Destroy is under way
-		return fmt.Errorf("close node %s: %w", h.opts.Node, err)
+	// Acquire fails if ctx has ended, but the replicas must be told to stop even then.
+	if !h.changes.TryAcquire(1) && h.changes.Acquire(ctx, 1) != nil { // a Create or Destroy is under way
+		return fmt.Errorf("close node %s: %w", h.opts.Node, context.Cause(ctx))
 	}
-	defer h.changes.give()
+	defer h.changes.Release(1)
 	h.HandOver(ctx)
 	all := h.Replicas()
 	errs := make([]error, len(all))
@@ -263,7 +264,7 @@ func (h *Host) Close(ctx context.Context) error {
 		wg.Go(func() { errs[i] = r.close(ctx) })
 	}
 	wg.Wait()
-	h.gather.close()
+	h.gather.Close()
 	h.wg.Wait()
 	h.marks.save()
 	return errors.Join(errs...)
@@ -288,7 +289,7 @@ func (h *Host) HandOver(ctx context.Context) {
 	wg.Wait()
 }
 
-// run looks after the replicas until the host closes.
+// run reads the clocks of peers and starts repairs until the host closes.
 func (h *Host) run() {
 	defer h.wg.Done()
 	tick := time.NewTicker(tickInterval)

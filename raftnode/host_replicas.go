@@ -17,10 +17,10 @@ func (h *Host) Create(ctx context.Context, record Record) error {
 	if err := record.validate(h.opts.Node); err != nil {
 		return kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "create a replica: %w", err)
 	}
-	if err := h.changes.take(ctx); err != nil {
+	if err := h.changes.Acquire(ctx, 1); err != nil {
 		return h.errChanging(record.ID.Shard, err)
 	}
-	defer h.changes.give()
+	defer h.changes.Release(1)
 	if h.ctx.Err() != nil {
 		return errHostClosing(h.opts.Node)
 	}
@@ -92,10 +92,10 @@ func (h *Host) recordOf(shard kv.ShardID) (StoredRecord, bool, error) {
 // replicas). It is no error if the replica does not exist, or if another incarnation does.
 // After an error, Destroy must be repeated.
 func (h *Host) Destroy(ctx context.Context, id kv.ServerID) error {
-	if err := h.changes.take(ctx); err != nil {
+	if err := h.changes.Acquire(ctx, 1); err != nil {
 		return h.errChanging(id.Shard, err)
 	}
-	defer h.changes.give()
+	defer h.changes.Release(1)
 	stored, exists, err := h.recordOf(id.Shard)
 	if err != nil {
 		return fmt.Errorf("destroy %s: %w", id, err)

@@ -160,28 +160,29 @@ func fairShare(sizes []int64, total int64) int64 {
 // truncate removes the start of the log, as far as the state is on disk (R10), and returns its
 // size. It leaves at most Timing.TrailingEntries entries, and of those it leaves keep bytes and what
 // followers still need. The entry of the flushed state always stays (hashicorp/raft #86).
-func (r *Replica) truncate(keep int64) (int64, error) {
-	first, err := r.store.FirstIndex()
+func (s *logStore) truncate(keep int64) (int64, error) {
+	r := s.r
+	first, err := s.FirstIndex()
 	if err != nil {
 		return 0, err
 	}
-	last, err := r.store.LastIndex()
+	last, err := s.LastIndex()
 	if err != nil {
 		return 0, err
 	}
 	var from uint64 // the first entry that stays
 	if r.record.Kind == Durable {
-		from = r.store.size.within(keep)
+		from = s.size.within(keep)
 	}
 	if !r.host.logs.exhausted() {
 		from = min(from, r.followers.needed(first, time.Now()))
 	}
 	from = max(from, last+1-min(last, uint64(r.host.opts.Timing.TrailingEntries)))
-	if from = min(from, last, r.snaps.flushedIndex()); from <= first {
+	if from = min(from, last, r.snaps.Flushed().Index); from <= first {
 		return 0, nil
 	}
-	freed := r.store.size.through(from - 1)
-	return freed, r.store.DeleteRange(first, from-1)
+	freed := s.size.through(from - 1)
+	return freed, s.DeleteRange(first, from-1)
 }
 
 // followers records where in its log a leader's followers are.

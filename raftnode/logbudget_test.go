@@ -46,7 +46,7 @@ func TestLogSize(t *testing.T) {
 		}
 		return n
 	}
-	const slack = 4 * stretchBytes // entries are smaller than a stretch, and a log has two ends
+	const slack = 4 * extentBytes // entries are smaller than a extent, and a log has two ends
 	for range 300 {
 		for range 100 {
 			l := &raft.Log{Index: first + uint64(len(sizes)), Data: make([]byte, rng.IntN(8<<10))}
@@ -65,7 +65,7 @@ func TestLogSize(t *testing.T) {
 		}
 	}
 	s.remove(first+1, first+uint64(len(sizes)))
-	if got := s.total(); got > stretchBytes {
+	if got := s.total(); got > extentBytes {
 		t.Fatalf("%d bytes in one entry", got)
 	}
 }

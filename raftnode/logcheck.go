@@ -5,9 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 // CheckLog reads what the replica starts from: its log, its vote, and the snapshot of a machine in
@@ -22,42 +21,43 @@ func (r *Replica) CheckLog(pace func(bytes int) error) error {
 	r.wg.Add(1) // keeps the log open
 	r.mu.Unlock()
 	defer r.wg.Done()
-	err := errors.Join(checkVotes(r.store.inner), r.checkEntries(pace))
+	err := errors.Join(checkVotes(r.store.inner), r.store.checkEntries(pace))
 	if r.record.Kind == InMemory {
 		err = errors.Join(err, r.files.checkNewest())
 	}
 	return err
 }
 
-func (r *Replica) checkEntries(pace func(bytes int) error) error {
-	damaged, damage := readLog(r.store.inner, func(bytes int) error { return cmp.Or(r.ctx.Err(), pace(bytes)) })
+func (s *logStore) checkEntries(pace func(bytes int) error) error {
+	r := s.r
+	damaged, damage := readLog(s.inner, func(bytes int) error { return cmp.Or(r.ctx.Err(), pace(bytes)) })
 	if damaged == 0 || r.Snapshot(r.ctx) != nil {
 		return damage
 	}
-	first, err := r.store.FirstIndex()
-	last, lastErr := r.store.LastIndex()
-	// An entry of the state stays, as an anchor.
-	if from := min(damaged+1, last, r.snaps.flushedIndex()); err == nil && lastErr == nil && from > first {
+	first, err := s.FirstIndex()
+	last, lastErr := s.LastIndex()
+	// An entry of the state stays, so that the library finds its term.
+	if from := min(damaged+1, last, r.snaps.Flushed().Index); err == nil && lastErr == nil && from > first {
 		r.log.Error("removing damaged entries of the Raft log that are no longer needed", "through", from-1, "err", damage)
-		err = r.store.DeleteRange(first, from-1)
+		err = s.DeleteRange(first, from-1)
 	}
 	return errors.Join(damage, err, lastErr)
 }
 
 // dropDamagedEnd empties a log whose last entry is damaged, if the state contains that entry. The library
 // could not start with it. No instance runs.
-func (r *Replica) dropDamagedEnd() error {
-	first, err := r.store.FirstIndex()
-	last, lastErr := r.store.LastIndex()
+func (s *logStore) dropDamagedEnd() error {
+	first, err := s.FirstIndex()
+	last, lastErr := s.LastIndex()
 	if err := errors.Join(err, lastErr); err != nil || last == 0 {
 		return err
 	}
-	err = r.store.GetLog(last, new(raft.Log))
-	if kv.CodeOf(err) != kv.CodeCorrupt || last > r.machine.Applied().Index {
+	err = s.GetLog(last, new(adapter.Entry))
+	if kv.CodeOf(err) != kv.CodeCorrupt || last > s.r.machine.Applied().Index {
 		return err
 	}
-	r.log.Error("removing a damaged Raft log that is no longer needed", "through", last, "err", err)
-	return r.store.DeleteRange(first, last)
+	s.r.log.Error("removing a damaged Raft log that is no longer needed", "through", last, "err", err)
+	return s.DeleteRange(first, last)
 }
 
 // readLog reads all entries, and returns the last damaged one with its error; zero if there is none.
@@ -68,11 +68,11 @@ func readLog(store LogStore, pace func(bytes int) error) (damaged uint64, damage
 		return 0, err
 	}
 	for index := max(first, 1); index <= last; index++ {
-		var l raft.Log
+		var l adapter.Entry
 		switch err := store.GetLog(index, &l); {
 		case kv.CodeOf(err) == kv.CodeCorrupt:
 			damaged, damage = index, err
-		case err != nil && !errors.Is(err, raft.ErrLogNotFound): // else it was truncated meanwhile
+		case err != nil && !errors.Is(err, adapter.ErrNoEntry): // else it was truncated meanwhile
 			return 0, err
 		}
 		if err := pace(len(l.Data)); err != nil {
@@ -122,7 +122,7 @@ func checkOwnLog(store LogStore) error {
 
 // checkVotes returns an error if the term or the vote is damaged.
 func checkVotes(store LogStore) error {
-	for _, key := range [][]byte{keyCurrentTerm, keyLastVoteTerm, keyLastVoteCand} {
+	for _, key := range [][]byte{adapter.KeyCurrentTerm, adapter.KeyLastVoteTerm, adapter.KeyLastVoteCand} {
 		if _, err := store.Get(key); kv.CodeOf(err) == kv.CodeCorrupt {
 			return err
 		}
@@ -132,8 +132,9 @@ func checkVotes(store LogStore) error {
 
 // refuseLostLog returns errStateMissing for a replica that has lost its whole log, and would begin
 // with an old configuration. If that has no other voter, it would elect itself.
-func (r *Replica) refuseLostLog() error {
-	last, err := r.store.LastIndex()
+func (s *logStore) refuseLostLog() error {
+	r := s.r
+	last, err := s.LastIndex()
 	c, cut := r.standing.get().Cut()
 	if err != nil || last > 0 || !cut || r.record.Kind != InMemory || r.host.opts.Peers == nil {
 		return err

@@ -50,7 +50,12 @@ type NodeLogs struct {
 	boltDir string
 }
 
-var _ Logs = (*NodeLogs)(nil)
+var (
+	_ Logs            = (*NodeLogs)(nil)
+	_ reclaimer       = (*NodeLogs)(nil)
+	_ replaceableLogs = (*NodeLogs)(nil)
+	_ sizedLog        = sharedLog{}
+)
 
 // NewNodeLogs makes NodeLogs; boltDir may be "". The caller keeps shared and closes
 // it after the host.

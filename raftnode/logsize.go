@@ -3,14 +3,14 @@ package raftnode
 import (
 	"sync"
 
-	"github.com/hashicorp/raft"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 const (
 	// entryOverheadBytes is about what an entry takes on disk in addition to its data.
 	entryOverheadBytes = 64
-	// stretchBytes is the precision of a logSize.
-	stretchBytes = 32 << 10
+	// extentBytes is the precision of a logSize.
+	extentBytes = 32 << 10
 )
 
 // logSize tracks how the bytes of a replica's log are spread over its indexes. A nil budget means
@@ -18,13 +18,13 @@ const (
 type logSize struct {
 	budget *logBudget
 
-	mu        sync.Mutex
-	stretches []stretch // ascending
-	bytes     int64
+	mu      sync.Mutex
+	extents []extent // ascending
+	bytes   int64
 }
 
-// stretch is a run of entries, both ends included.
-type stretch struct {
+// extent is a run of entries, both ends included.
+type extent struct {
 	first, last uint64
 	bytes       int64
 }
@@ -40,8 +40,8 @@ func (s *logSize) open(log LogStore) {
 	if ok && err1 == nil && err2 == nil && last > 0 { // starting the replica reports the errors
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.stretches = []stretch{{first, last, sized.Bytes()}}
-		s.changeLocked(s.stretches[0].bytes)
+		s.extents = []extent{{first, last, sized.Bytes()}}
+		s.changeLocked(s.extents[0].bytes)
 	}
 }
 
@@ -53,15 +53,15 @@ func (s *logSize) changeLocked(bytes int64) {
 }
 
 // append counts entries that were added to the log.
-func (s *logSize) append(logs []*raft.Log) {
+func (s *logSize) append(logs []*adapter.Entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var sum int64
 	for _, l := range logs {
-		if n := len(s.stretches); n == 0 || s.stretches[n-1].bytes >= stretchBytes {
-			s.stretches = append(s.stretches, stretch{first: l.Index})
+		if n := len(s.extents); n == 0 || s.extents[n-1].bytes >= extentBytes {
+			s.extents = append(s.extents, extent{first: l.Index})
 		}
-		end, bytes := &s.stretches[len(s.stretches)-1], int64(len(l.Data))+entryOverheadBytes
+		end, bytes := &s.extents[len(s.extents)-1], int64(len(l.Data))+entryOverheadBytes
 		end.last, end.bytes = l.Index, end.bytes+bytes
 		sum += bytes
 	}
@@ -72,8 +72,8 @@ func (s *logSize) append(logs []*raft.Log) {
 func (s *logSize) remove(from, to uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	kept, sum := s.stretches[:0], int64(0)
-	for _, c := range s.stretches {
+	kept, sum := s.extents[:0], int64(0)
+	for _, c := range s.extents {
 		count := c.last - c.first + 1
 		switch {
 		case from <= c.first && c.last <= to:
@@ -86,7 +86,7 @@ func (s *logSize) remove(from, to uint64) {
 		c.bytes = c.bytes * int64(c.last-c.first+1) / int64(count)
 		kept, sum = append(kept, c), sum+c.bytes
 	}
-	s.stretches = kept
+	s.extents = kept
 	s.changeLocked(sum - s.bytes)
 }
 
@@ -102,8 +102,8 @@ func (s *logSize) total() int64 {
 func (s *logSize) within(bytes int64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := len(s.stretches) - 1; i >= 0; i-- {
-		c := s.stretches[i]
+	for i := len(s.extents) - 1; i >= 0; i-- {
+		c := s.extents[i]
 		if c.bytes > bytes {
 			return c.last + 1 - uint64(int64(c.last-c.first+1)*bytes/c.bytes)
 		}
@@ -116,7 +116,7 @@ func (s *logSize) within(bytes int64) uint64 {
 func (s *logSize) through(index uint64) (bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, c := range s.stretches {
+	for _, c := range s.extents {
 		if c.first > index {
 			break
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/raftlog"
 )
 
@@ -23,16 +24,16 @@ func TestTermThatCannotBeStoredIsNoPanic(t *testing.T) {
 	bubble(t, 1, func(c *testCluster) {
 		r := c.leader()
 		s := newLogStore(r, brokenStable{r.store.inner})
-		if err := errors.Join(s.SetUint64(keyLastVoteTerm, 7), s.Set(keyLastVoteCand, []byte("a"))); !errors.Is(err, errBrokenStable) {
+		if err := errors.Join(s.SetUint64(adapter.KeyLastVoteTerm, 7), s.Set(adapter.KeyLastVoteCand, []byte("a"))); !errors.Is(err, errBrokenStable) {
 			t.Fatalf("a vote that cannot be stored: %v", err)
 		}
-		if err := s.SetUint64(keyCurrentTerm, 7); err != nil {
+		if err := s.SetUint64(adapter.KeyCurrentTerm, 7); err != nil {
 			t.Fatalf("the term: %v", err)
 		}
 		if r.Status().Failure == "" || !r.standing.mute() {
 			t.Fatal("the replica still runs")
 		}
-		s.Wait()
+		s.guarded.Wait()
 	})
 }
 
@@ -42,18 +43,18 @@ func TestHalfStoredVote(t *testing.T) {
 	bubble(t, 1, func(c *testCluster) {
 		s := c.leader().store
 		vote := func(term uint64, candidate string) {
-			if err := errors.Join(s.SetUint64(keyLastVoteTerm, term), s.Set(keyLastVoteCand, []byte(candidate))); err != nil {
+			if err := errors.Join(s.SetUint64(adapter.KeyLastVoteTerm, term), s.Set(adapter.KeyLastVoteCand, []byte(candidate))); err != nil {
 				t.Fatal(err)
 			}
 		}
 		stored := func() string {
-			term, err := s.GetUint64(keyLastVoteTerm)
-			candidate, err2 := s.Get(keyLastVoteCand)
+			term, err := s.GetUint64(adapter.KeyLastVoteTerm)
+			candidate, err2 := s.Get(adapter.KeyLastVoteCand)
 			return fmt.Sprintf("term %d: %s, %v", term, candidate, errors.Join(err, err2))
 		}
 		vote(6, "earlier")
 		before := stored()
-		if err := s.SetUint64(keyLastVoteTerm, 7); err != nil || stored() != before {
+		if err := s.SetUint64(adapter.KeyLastVoteTerm, 7); err != nil || stored() != before {
 			t.Errorf("%s instead of %s, %v", stored(), before, err)
 		}
 		if vote(7, "later"); stored() != "term 7: later, <nil>" {

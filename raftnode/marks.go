@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/quorate-db/quorate/kv"
 )
@@ -57,7 +58,7 @@ type marks struct {
 	log *slog.Logger
 
 	wake    chan struct{}
-	writing slot // held over a write of a file
+	writing *semaphore.Weighted // held over a write of a file
 
 	mu     sync.Mutex
 	all    map[kv.ServerID]mark
@@ -75,7 +76,7 @@ const (
 // openMarks reads the marks in a directory, which exists. Files that are missing or
 // damaged are no error: then less is known.
 func openMarks(fs vfs.FS, dir string, log *slog.Logger, node kv.NodeID) *marks {
-	m := &marks{fs: fs, dir: dir, log: log, wake: make(chan struct{}, 1), writing: newSlot(), all: map[kv.ServerID]mark{}}
+	m := &marks{fs: fs, dir: dir, log: log, wake: make(chan struct{}, 1), writing: semaphore.NewWeighted(1), all: map[kv.ServerID]mark{}}
 	for turn := range uint64(2) {
 		all, number, err := m.read(turn, node)
 		if err != nil {
@@ -198,8 +199,8 @@ func (m *marks) run(ctx context.Context) {
 // save returns when the marks are on disk, or cannot be written. That is logged, and
 // the next change tries again.
 func (m *marks) save() {
-	_ = m.writing.take(context.Background()) // its context does not end
-	defer m.writing.give()
+	_ = m.writing.Acquire(context.Background(), 1) // its context does not end
+	defer m.writing.Release(1)
 	m.mu.Lock()
 	if !m.dirty {
 		m.mu.Unlock()

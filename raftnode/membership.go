@@ -7,9 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 // promoteLagMax is how many entries a learner may be behind when it is given a
@@ -25,7 +26,7 @@ const (
 
 // transfers is what a replica knows of leadership transfers that it asked for.
 type transfers struct {
-	change slot // one change of membership at a time
+	change *semaphore.Weighted // one change of membership at a time
 
 	mu     sync.Mutex
 	active int
@@ -33,7 +34,7 @@ type transfers struct {
 }
 
 // change runs one configuration change and waits until it is committed.
-func (r *Replica) change(ctx context.Context, propose func(*raft.Raft, time.Duration) raft.IndexFuture) error {
+func (r *Replica) change(ctx context.Context, id kv.ServerID, commit func(*adapter.Instance, kv.ServerID, time.Duration) error) error {
 	inst, _, leads := r.leading()
 	if !leads {
 		return r.errNotLeader()
@@ -42,24 +43,19 @@ func (r *Replica) change(ctx context.Context, propose func(*raft.Raft, time.Dura
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = max(time.Until(deadline), time.Millisecond)
 	}
-	if !inst.begin() {
+	if !inst.Begin() {
 		return r.errStopped()
 	}
 	done := make(chan error, 1)
 	r.wg.Add(1)
 	go func() {
 		defer r.wg.Done()
-		defer inst.end()
-		future := propose(inst.raft, timeout)
-		err := future.Error()
-		if err != nil {
-			err = raftError(r.id, err, future.Index())
-		}
-		done <- err
+		defer inst.End()
+		done <- commit(inst, id, timeout)
 	}()
 	select {
 	case err := <-done:
-		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		if errors.Is(err, adapter.ErrTransferring) {
 			r.transferRefused()
 		}
 		return err
@@ -69,43 +65,32 @@ func (r *Replica) change(ctx context.Context, propose func(*raft.Raft, time.Dura
 	}
 }
 
-func (r *Replica) member(id kv.ServerID) (kv.Member, bool) {
-	for _, m := range r.members() {
-		if m.ID == id {
-			return m, true
-		}
-	}
-	return kv.Member{}, false
-}
-
 // AddNonvoter adds a replica that follows without a vote. It returns when that is
 // committed; the replica may not have heard of it. A member stays what it is.
 func (r *Replica) AddNonvoter(ctx context.Context, id kv.ServerID) error {
-	if err := r.transfers.change.take(ctx); err != nil {
+	if err := r.transfers.change.Acquire(ctx, 1); err != nil {
 		return r.errWaited(ctx, "another change of members is under way")
 	}
-	defer r.transfers.change.give()
+	defer r.transfers.change.Release(1)
 	if _, _, leads := r.leading(); !leads {
 		return r.errNotLeader()
 	}
 	if _, ok := r.member(id); ok {
 		return nil
 	}
-	if err := validateMembers(r.id.Shard, append(append([]kv.Member(nil), r.members()...), kv.Member{ID: id})); err != nil {
+	if err := adapter.ValidateMembers(r.id.Shard, append(append([]kv.Member(nil), r.members()...), kv.Member{ID: id})); err != nil {
 		return withShard(r.id, kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "add %s: %w", id, err))
 	}
-	return r.change(ctx, func(rf *raft.Raft, timeout time.Duration) raft.IndexFuture {
-		return rf.AddNonvoter(raftID(id), raftAddress(id), 0, timeout)
-	})
+	return r.change(ctx, id, (*adapter.Instance).AddNonvoter)
 }
 
 // Promote makes a member a voter. It refuses (kv.CodeUnavailable) if the member does not answer
 // or is still behind after promoteWait.
 func (r *Replica) Promote(ctx context.Context, id kv.ServerID) error {
-	if err := r.transfers.change.take(ctx); err != nil {
+	if err := r.transfers.change.Acquire(ctx, 1); err != nil {
 		return r.errWaited(ctx, "another change of members is under way")
 	}
-	defer r.transfers.change.give()
+	defer r.transfers.change.Release(1)
 	inst, term, leads := r.leading()
 	if !leads {
 		return r.errNotLeader()
@@ -120,21 +105,19 @@ func (r *Replica) Promote(ctx context.Context, id kv.ServerID) error {
 	if err := r.awaitCaughtUp(ctx, inst, id, term); err != nil {
 		return err
 	}
-	return r.change(ctx, func(rf *raft.Raft, timeout time.Duration) raft.IndexFuture {
-		return rf.AddVoter(raftID(id), raftAddress(id), 0, timeout)
-	})
+	return r.change(ctx, id, (*adapter.Instance).AddVoter)
 }
 
 // awaitCaughtUp asks a member until it has nearly all that is committed. One that has
 // just installed a snapshot needs a moment for what was written meanwhile.
-func (r *Replica) awaitCaughtUp(ctx context.Context, inst *instance, id kv.ServerID, term uint64) error {
+func (r *Replica) awaitCaughtUp(ctx context.Context, inst *adapter.Instance, id kv.ServerID, term uint64) error {
 	var lags error
 	for began := time.Now(); ; {
-		answer := make(chan termsAnswer, 1)
-		r.host.terms.ask(id, func(a termsAnswer) { answer <- a })
+		answer := make(chan probeResult, 1)
+		r.host.prober.ask(id, func(a probeResult) { answer <- a })
 		select {
 		case a := <-answer:
-			commit := inst.raft.CommitIndex()
+			commit := inst.CommitIndex()
 			if a.known && a.term == term && a.applied+promoteLagMax >= commit && a.applied >= r.machine.Applied().ConfigIndex {
 				return nil
 			}
@@ -163,10 +146,10 @@ func (r *Replica) awaitCaughtUp(ctx context.Context, inst *instance, id kv.Serve
 // not know yet that another one has just died, and the shard would stop with a majority of its
 // members alive.
 func (r *Replica) Remove(ctx context.Context, id kv.ServerID) error {
-	if err := r.transfers.change.take(ctx); err != nil {
+	if err := r.transfers.change.Acquire(ctx, 1); err != nil {
 		return r.errWaited(ctx, "another change of members is under way")
 	}
-	defer r.transfers.change.give()
+	defer r.transfers.change.Release(1)
 	if _, _, leads := r.leading(); !leads {
 		return r.errNotLeader()
 	}
@@ -187,29 +170,17 @@ func (r *Replica) Remove(ctx context.Context, id kv.ServerID) error {
 	if m.Voter && !r.majorityRuns(ctx, rest) {
 		return withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "remove %s: without it no majority of the voters answers", id))
 	}
-	return r.change(ctx, func(rf *raft.Raft, timeout time.Duration) raft.IndexFuture {
-		return rf.RemoveServer(raftID(id), 0, timeout)
-	})
-}
-
-func voters(members []kv.Member) int {
-	n := 0
-	for _, m := range members {
-		if m.Voter {
-			n++
-		}
-	}
-	return n
+	return r.change(ctx, id, (*adapter.Instance).Remove)
 }
 
 // successor asks which voter could lead: to, if it is set, otherwise all others, of which it
 // returns the most advanced. Leadership is only transferred to a voter that answers: the
 // library refuses writes while it waits for one that is gone, and a second attempt at the same
 // one would block, with writes refused, for as long as it is gone (hashicorp/raft #696).
-func (r *Replica) successor(ctx context.Context, inst *instance, term uint64, to kv.ServerID) (kv.ServerID, error) {
+func (r *Replica) successor(ctx context.Context, inst *adapter.Instance, term uint64, to kv.ServerID) (kv.ServerID, error) {
 	type candidate struct {
 		id     kv.ServerID
-		answer termsAnswer
+		answer probeResult
 	}
 	var asked []kv.ServerID
 	for _, m := range r.members() {
@@ -219,12 +190,12 @@ func (r *Replica) successor(ctx context.Context, inst *instance, term uint64, to
 	}
 	answers := make(chan candidate, len(asked))
 	for _, id := range asked {
-		r.host.terms.ask(id, func(a termsAnswer) { answers <- candidate{id, a} })
+		r.host.prober.ask(id, func(a probeResult) { answers <- candidate{id, a} })
 	}
 	patience := time.NewTimer(r.host.opts.Timing.Election/4 + 2*r.farthestVoter(0))
 	defer patience.Stop()
 	var best candidate
-	commit := inst.raft.CommitIndex()
+	commit := inst.CommitIndex()
 	for waiting := len(asked); waiting > 0; waiting-- {
 		select {
 		case c := <-answers:
@@ -259,7 +230,7 @@ func (r *Replica) Transfer(ctx context.Context, to kv.ServerID) error {
 	if err != nil {
 		return err
 	}
-	if !inst.begin() {
+	if !inst.Begin() {
 		return r.errStopped()
 	}
 	r.transferring(+1)
@@ -267,9 +238,9 @@ func (r *Replica) Transfer(ctx context.Context, to kv.ServerID) error {
 	r.wg.Add(1)
 	go func() {
 		defer r.wg.Done()
-		defer inst.end()
+		defer inst.End()
 		defer r.transferring(-1)
-		done <- inst.raft.LeadershipTransferToServer(raftID(to), raftAddress(to)).Error()
+		done <- inst.Transfer(to)
 	}()
 	limit := time.NewTimer(3 * r.host.opts.Timing.Election)
 	defer limit.Stop()
@@ -278,7 +249,7 @@ func (r *Replica) Transfer(ctx context.Context, to kv.ServerID) error {
 		if err == nil {
 			return nil
 		}
-		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		if errors.Is(err, adapter.ErrTransferring) {
 			r.transferRefused()
 		}
 		return withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s: transfer: %w", r.id, err))
@@ -308,42 +279,5 @@ func (r *Replica) transferRefused() {
 	r.transfers.mu.Unlock()
 	if stuck {
 		r.restart("a leadership transfer that has ended is still in progress")
-	}
-}
-
-// Snapshot has the state put on disk and the log cut. It returns when that is
-// done; having nothing new is no error.
-func (r *Replica) Snapshot(ctx context.Context) error {
-	_, err := r.snapshot(ctx, r.host.logs.limits().Usual/keptShare)
-	return err
-}
-
-// snapshot is Snapshot that leaves keep bytes of the log. It returns the size of what it removed.
-func (r *Replica) snapshot(ctx context.Context, keep int64) (int64, error) {
-	inst := r.inst.Load()
-	if inst == nil || r.failure() != nil || !inst.begin() {
-		return 0, r.errStopped()
-	}
-	if _, leads := inst.leading(); !leads {
-		r.followers.forget()
-	}
-	var freed int64
-	done := make(chan error, 1)
-	r.wg.Go(func() {
-		defer inst.end()
-		err := inst.raft.Snapshot().Error()
-		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
-			freed, err = r.truncate(keep)
-		}
-		done <- err
-	})
-	select {
-	case err := <-done:
-		if err != nil {
-			return 0, withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone, "replica %s: snapshot: %w", r.id, err))
-		}
-		return freed, nil
-	case <-ctx.Done():
-		return 0, readError(r.errWaited(ctx, "snapshot"))
 	}
 }

@@ -324,7 +324,7 @@ func TestOtherIncarnationIsRefused(t *testing.T) {
 		if s := r.Status(); s.Term != 0 || s.LastIndex != 0 || len(s.Members) != 0 || s.Role != kv.RoleLearner {
 			t.Fatalf("got %+v", s)
 		}
-		if a := c.nodes[victim].host.termsOf(kv.ServerID{Node: victim, Shard: testShard, Incarnation: 1}); a.known {
+		if a := c.nodes[victim].host.probeOf(kv.ServerID{Node: victim, Shard: testShard, Incarnation: 1}); a.known {
 			t.Fatal("answers for another incarnation")
 		}
 		c.mustPut(c.leader(), "a", "b")

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
@@ -91,7 +92,7 @@ func (r *Replica) refusal(v standing.Verdict) error {
 // mayTalkTo returns an error if the replica must not exchange messages with those of another node.
 func (r *Replica) mayTalkTo(node kv.NodeID) error {
 	if r.standing.get().MayTalk(facts{r}) != standing.Allowed {
-		return r.errMute()
+		return adapter.MuteError(r.id)
 	}
 	return r.host.vouchedBy(node)
 }

@@ -2,18 +2,11 @@
 
 package raftnode
 
-import (
-	"github.com/hashicorp/raft"
-
-	"github.com/quorate-db/quorate/raftnode/peer"
-)
+import "github.com/quorate-db/quorate/raftnode/peer"
 
 // See package planted: in this build the faults have no effect.
 
-func plantedTransport(t *transport) *transport { return t }
+func plantHost(*Host)   {}
+func plantRead(*reader) {}
 
-func (r *Replica) plantedFastPath(*raft.AppendEntriesRequest, func([]byte, error)) bool { return false }
-
-func (h *Host) plantedVotes(handler peer.Handler) peer.Handler { return handler }
-
-func (q *reader) plantedRead(*readRound, *instance) bool { return false }
+func plantHandler(_ *Host, _ peer.Method, handler peer.Handler) peer.Handler { return handler }

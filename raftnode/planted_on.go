@@ -3,83 +3,107 @@
 package raftnode
 
 import (
-	"sync"
-
-	"github.com/hashicorp/raft"
+	"encoding/binary"
+	"time"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
-// fastPaths are the library's handlers of heartbeats, by replica.
-var fastPaths sync.Map
-
-// fastTransport lets the library handle heartbeats.
-type fastTransport struct{ *transport }
-
-func (t fastTransport) SetHeartbeatHandler(handler func(raft.RPC)) { fastPaths.Store(t.r, handler) }
-
-func plantedTransport(t *transport) raft.Transport {
-	if planted.On(planted.HeartbeatFastPath) {
-		return fastTransport{t}
+// The fault of a process is planted before this runs.
+func init() {
+	switch {
+	case planted.On(planted.ChildBeforeFlush):
+		flushNewState = func(StateMachine) error { return nil }
+	case planted.On(planted.CutBeforeFlush):
+		flushForTruncation = func(StateMachine) error { return nil }
+	case planted.On(planted.SuccessorWithoutRest):
+		applyRest = func(*logStore) error { return nil }
+	case planted.On(planted.VersionsByClock):
+		learnVersions = func(v *versions, term uint64, applied kv.Applied) {
+			if term != v.term {
+				v.last, applied.LastVersion = 0, 0
+			}
+			v.learn(term, applied)
+		}
+	case planted.On(planted.ClosedForgotten):
+		answerClosed = func(w *proposer, g *group) {
+			w.answerClosed(g)
+			w.versions.closed = 0
+		}
+	case planted.On(planted.ClosedInFlight):
+		answerClosed = func(w *proposer, g *group) {
+			last := w.versions.last
+			w.versions.last = 0
+			w.answerClosed(g)
+			w.versions.last = last
+		}
 	}
-	return t
 }
 
-// plantedFastPath handles a heartbeat like the library's own network transport: on the
-// goroutine of a connection, concurrently with the main loop.
-func (r *Replica) plantedFastPath(m *raft.AppendEntriesRequest, reply func([]byte, error)) bool {
-	handler, ok := fastPaths.Load(r)
-	inst := r.inst.Load()
-	if !planted.On(planted.HeartbeatFastPath) || !ok || !isHeartbeat(m) || inst == nil {
-		return false
+// plantHost turns off the defences against a fault.
+func plantHost(h *Host) {
+	switch {
+	case planted.On(planted.AckBeforeSync), planted.On(planted.VoteForgotten):
+		for id, k := range h.marks.all {
+			h.marks.all[id] = mark{destroyed: k.destroyed}
+		}
+	case planted.On(planted.StallIgnored):
+		h.opts.Timing.WriteDeadline = 24 * time.Hour
 	}
-	go func() {
-		answers := make(chan raft.RPCResponse, 1)
-		handler.(func(raft.RPC))(raft.RPC{Command: m, RespChan: answers})
-		select {
-		case answer := <-answers:
-			if answer.Error != nil {
-				reply(nil, answer.Error)
+}
+
+// plantHandler returns a handler that responds wrongly.
+func plantHandler(h *Host, method peer.Method, handler peer.Handler) peer.Handler {
+	return func(from kv.NodeID, req []byte, reply func([]byte, error)) {
+		in := &wire.Reader{Rest: req}
+		e := in.Envelope()
+		switch {
+		case planted.On(planted.RetiredVotes) && (method == peer.MethodRequestVote || method == peer.MethodPreVote):
+			stored, ok, err := h.recordOf(e.To.Shard)
+			if b, ballotErr := in.Ballot(); ok && err == nil && ballotErr == nil && stored.Tombstone && stored.ID == e.To {
+				reply(wire.EncodeVote(b.Term, true), nil)
 				return
 			}
-			reply(encodeAppendResponse(answer.Response.(*raft.AppendEntriesResponse)), nil)
-		case <-inst.transport.stop:
-			reply(nil, r.errStopped())
-		}
-	}()
-	return true
-}
-
-// plantedVotes grants votes and pre-votes in the name of replicas that were
-// destroyed.
-func (h *Host) plantedVotes(handler peer.Handler) peer.Handler {
-	return func(from kv.NodeID, req []byte, reply func([]byte, error)) {
-		in := &wireReader{rest: req}
-		e := in.envelope()
-		stored, ok, err := h.recordOf(e.to.Shard)
-		if b, ballotErr := in.decodeBallot(); planted.On(planted.RetiredVotes) && ok && err == nil && ballotErr == nil && stored.Tombstone && stored.ID == e.to {
-			reply(encodeVote(b.term, true), nil)
-			return
+		case planted.On(planted.TwoConfirm) && method == peer.MethodReadIndex:
+			if r, ok := h.Replica(e.To.Shard); ok {
+				if inst, term, ready := r.ready(); ready && term == in.Uvarint() {
+					reply(binary.AppendUvarint(binary.AppendUvarint([]byte{wire.Format}, inst.DurableCommitIndex()), term), nil)
+					return
+				}
+			}
+		case planted.On(planted.StaleByHeartbeat) && method == peer.MethodAppendEntries:
+			if r, ok := h.Replica(e.To.Shard); ok {
+				r.fresh.note(readAnswer{asked: time.Now()})
+			}
+		case planted.On(planted.StallIgnored) && method == peer.MethodTerms:
+			h.disk.forget() // so that no node appears faster than another
 		}
 		handler(from, req, reply)
 	}
 }
 
-// plantedRead confirms a read index in one of the ways that do not.
-func (q *reader) plantedRead(round *readRound, inst *instance) bool {
-	answer := readAnswer{index: round.index, term: round.term, led: true}
-	switch {
-	case planted.On(planted.ReadWithoutQuorum):
-		q.end(round, answer, nil)
-	case planted.On(planted.VerifyLeaderReads) && inst.begin():
-		go func() {
-			defer inst.end()
-			q.end(round, answer, inst.raft.VerifyLeader().Error())
-		}()
-	default:
-		return false
+// plantRead confirms a leader's waiting reads without a quorum that responds after they began.
+func plantRead(q *reader) {
+	inst, term, leads := q.r.leading()
+	verify := planted.On(planted.VerifyLeaderReads)
+	if !leads || !verify && !(planted.On(planted.ReadWithoutQuorum) && q.r.readyTerm.Load() == term) {
+		return
 	}
-	return true
+	q.mu.Lock()
+	round := q.next
+	if q.current != nil || round == nil {
+		q.mu.Unlock()
+		return
+	}
+	q.current, q.next, round.start = round, nil, time.Now()
+	q.mu.Unlock()
+	answer := readAnswer{index: inst.DurableCommitIndex(), term: term, led: true}
+	if verify {
+		go func() { q.end(round, answer, inst.VerifyLeader()) }()
+	} else {
+		q.end(round, answer, nil)
+	}
 }

@@ -6,9 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 // entryOverheadMax bounds what an entry's encoding adds to one command.
@@ -20,6 +19,7 @@ const entryOverheadMax = 256
 // order of the log, and commands that arrive while an entry is in flight share the
 // next one.
 type proposer struct {
+	r        *Replica
 	queue    queue
 	turn     chan struct{} // held by the lane that gathers and stamps
 	versions versions      // owned by the holder of turn
@@ -60,7 +60,7 @@ func (r *Replica) propose(ctx context.Context, p *proposal) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, r.errWaited(ctx, "propose")
 	}
-	sidelined := r.store.sideline.next()
+	sidelined := r.sideline.next()
 	if err := r.mayPropose(); err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (r *Replica) propose(ctx context.Context, p *proposal) ([]byte, error) {
 	case <-sidelined.Done():
 	case <-r.ended: // there is no one left to answer
 	}
-	return r.leave(ctx, p)
+	return r.proposer.leave(ctx, p)
 }
 
 // mayPropose fails at once where waiting would be useless.
@@ -90,7 +90,8 @@ func (r *Replica) mayPropose() error {
 }
 
 // leave stops waiting for a proposal and returns what is known about it.
-func (r *Replica) leave(ctx context.Context, p *proposal) ([]byte, error) {
+func (w *proposer) leave(ctx context.Context, p *proposal) ([]byte, error) {
+	r := w.r
 	for {
 		if p.state.CompareAndSwap(proposalWaiting, proposalLeft) {
 			if ctx.Err() == nil {
@@ -110,29 +111,29 @@ func (r *Replica) leave(ctx context.Context, p *proposal) ([]byte, error) {
 }
 
 // lane carries one entry at a time until the replica closes.
-func (r *Replica) lane() {
-	defer r.wg.Done()
+func (w *proposer) lane() {
+	defer w.r.wg.Done()
 	for {
 		select {
-		case r.proposer.turn <- struct{}{}:
-		case <-r.ctx.Done():
+		case w.turn <- struct{}{}:
+		case <-w.r.ctx.Done():
 			return
 		}
-		g := r.gather()
+		g := w.gather()
 		if g != nil {
-			r.submit(g)
+			w.submit(g)
 		}
-		<-r.proposer.turn
+		<-w.turn
 		if g == nil {
 			return
 		}
-		r.finish(g)
+		w.finish(g)
 	}
 }
 
 // group is the proposals of one entry on its way.
 type group struct {
-	inst     *instance
+	inst     *adapter.Instance
 	term     uint64
 	members  []*proposal
 	bytes    int
@@ -140,30 +141,30 @@ type group struct {
 	after    kv.Version // all versions are above it
 	last     bool       // see ProposeLast
 	start    time.Time
-	raise    raft.ApplyFuture // nil: the ceiling needed no entry of its own
-	entry    raft.ApplyFuture // nil: nothing was handed to Raft
-	broken   error            // does not encode
+	raise    adapter.Pending // zero: the ceiling needed no entry of its own
+	entry    adapter.Pending // zero: nothing was handed to Raft
+	broken   error           // does not encode
 }
 
 // gather waits until this replica is a ready leader and proposals wait, nil when it
 // closes. What waits at a replica that does not lead is refused.
-func (r *Replica) gather() *group {
+func (w *proposer) gather() *group {
 	for {
 		select {
-		case <-r.proposer.queue.wake:
-		case <-r.ctx.Done():
+		case <-w.queue.wake:
+		case <-w.r.ctx.Done():
 			return nil
 		}
-		if err := r.mayPropose(); err != nil {
-			r.proposer.queue.failAll(err)
+		if err := w.r.mayPropose(); err != nil {
+			w.queue.failAll(err)
 			continue
 		}
-		inst, term, ready := r.ready()
+		inst, term, ready := w.r.ready()
 		if !ready {
 			continue // startTerm wakes us
 		}
-		r.followDistance()
-		members := r.proposer.queue.take()
+		w.followDistance()
+		members := w.queue.take()
 		if len(members) == 0 {
 			continue
 		}
@@ -179,12 +180,13 @@ func (r *Replica) gather() *group {
 }
 
 // submit stamps a group and hands it to Raft (R5).
-func (r *Replica) submit(g *group) {
-	v := &r.proposer.versions
-	if r.proposer.relearn.Swap(false) || v.term != g.term {
-		v.learn(g.term, r.machine.Applied())
+func (w *proposer) submit(g *group) {
+	r := w.r
+	v := &w.versions
+	if w.relearn.Swap(false) || v.term != g.term {
+		learnVersions(v, g.term, r.machine.Applied())
 	}
-	if r.answerClosed(g); len(g.members) == 0 {
+	if answerClosed(w, g); len(g.members) == 0 {
 		return
 	}
 	if g.last {
@@ -201,65 +203,67 @@ func (r *Replica) submit(g *group) {
 		g.broken = withShard(r.id, kv.Errorf(kv.CodeInternal, kv.OutcomeNotApplied, "replica %s: encode: %w", r.id, err))
 		return
 	}
-	if !g.inst.begin() {
+	if !g.inst.Begin() {
 		return
 	}
 	if raise != 0 {
 		// The two follow each other in the log, so they share its sync.
-		g.raise = g.inst.raft.Apply(lift, 0)
+		g.raise = g.inst.Apply(lift)
 	}
-	g.entry = g.inst.raft.Apply(data, 0)
+	g.entry = g.inst.Apply(data)
 }
 
 // finish waits for a group's entry and answers its callers.
-func (r *Replica) finish(g *group) {
-	defer r.proposer.queue.finish()
+func (w *proposer) finish(g *group) {
+	r := w.r
+	defer w.queue.finish()
 	if len(g.members) == 0 {
 		return
 	}
 	if g.broken != nil {
-		r.refuse(g, g.broken)
+		w.refuse(g, g.broken)
 		return
 	}
-	if g.entry == nil {
-		r.again(g)
+	if g.entry == (adapter.Pending{}) {
+		w.requeue(g)
 		return
 	}
-	if g.raise != nil {
-		_ = g.raise.Error() // the next entry reports the error
+	if g.raise != (adapter.Pending{}) {
+		_, _ = g.raise.Wait() // the next entry reports the error
 	}
-	result, err := r.entryResponse(g.entry)
-	g.inst.end()
+	result, err := g.entry.Wait()
+	g.inst.End()
 	if hook := r.host.opts.Hooks.Proposed; hook != nil {
 		hook(r.id, len(g.members), g.bytes, time.Since(g.start), err == nil && !result.Rejected)
 	}
 	switch {
 	case err != nil:
-		r.proposer.relearn.Store(true)
-		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		w.relearn.Store(true)
+		if errors.Is(err, adapter.ErrTransferring) {
 			r.transferRefused()
 		}
-		r.refuse(g, err)
+		w.refuse(g, err)
 	case result.Rejected:
-		r.again(g)
+		w.requeue(g)
 	case len(result.Results) != len(g.members):
-		r.refuse(g, withShard(r.id, kv.Errorf(kv.CodeInternal, kv.OutcomeUnknown,
+		w.refuse(g, withShard(r.id, kv.Errorf(kv.CodeInternal, kv.OutcomeUnknown,
 			"replica %s: %d answers to %d commands", r.id, len(result.Results), len(g.members))))
 	default:
-		r.proposer.queue.expect(len(g.members), time.Since(g.start))
+		w.queue.expect(len(g.members), time.Since(g.start))
 		for i, p := range g.members {
 			p.answer <- proposed{result: result.Results[i]}
 		}
 	}
 }
 
-// again queues a group that was certainly not applied.
-func (r *Replica) again(g *group) {
-	r.proposer.relearn.Store(true)
-	r.proposer.queue.putBack(g.members)
+// requeue queues a group that was certainly not applied.
+func (w *proposer) requeue(g *group) {
+	w.relearn.Store(true)
+	w.queue.putBack(g.members)
 }
 
-func (r *Replica) refuse(g *group, err error) {
+func (w *proposer) refuse(g *group, err error) {
+	r := w.r
 	var e *kv.Error
 	switch {
 	case r.gone() && g.term == r.goneTerm.Load():

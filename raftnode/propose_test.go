@@ -342,12 +342,12 @@ func TestUnknownEntryStopsTheReplica(t *testing.T) {
 	bubble(t, 1, func(c *testCluster) {
 		l := c.leader()
 		inst := l.inst.Load()
-		if !inst.begin() {
+		if !inst.Begin() {
 			t.Fatal("not running")
 		}
 		applied := l.machine.Applied().Index
-		_, err := l.entryResponse(inst.raft.Apply([]byte{0x08, 0x63}, 0)) // format 99
-		inst.end()
+		_, err := inst.Apply([]byte{0x08, 0x63}).Wait() // format 99
+		inst.End()
 		if kv.OutcomeOf(err) != kv.OutcomeUnknown {
 			t.Fatalf("got %v", err)
 		}

@@ -20,12 +20,11 @@ const (
 	pipelineCommandsMin = 64
 	pipelineBytesMin    = 128 << 10
 
-	// returnMax bounds the wait for callers who come back (see queue.expected).
-	returnMax = 20 * time.Millisecond
+	// lingerMax bounds how long an entry waits for the previous entry's callers to write again.
+	lingerMax = 20 * time.Millisecond
 )
 
-// The states of a proposal. A proposal that its caller has left is dropped when it
-// is next looked at.
+// The states of a proposal. A proposal whose caller has gone is dropped when it is next taken.
 const (
 	proposalWaiting int32 = iota // in the queue: certainly not proposed
 	proposalTaken                // in an entry: may be proposed
@@ -68,7 +67,7 @@ type queue struct {
 	// If spacing is set, the majority is far away. Entries then leave that far apart, without waiting
 	// for those in flight.
 	spacing time.Duration
-	taken   time.Time // when the last group was
+	taken   time.Time // when the last group was taken
 }
 
 // unansweredMax is how long a leader may answer no write before it reports a problem. A change of
@@ -171,7 +170,7 @@ func (q *queue) take() []*proposal {
 func (q *queue) expect(callers int, took time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.expected, q.until = callers+len(q.waiting), time.Now().Add(min(took, returnMax))
+	q.expected, q.until = callers+len(q.waiting), time.Now().Add(min(took, lingerMax))
 }
 
 // finish is called when a group was answered or put back.

@@ -2,14 +2,14 @@ package raftnode
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -18,9 +18,9 @@ const (
 	readsWaitingMax = 16384
 	// readRetry is the pause after a round that no majority answered.
 	readRetry = 10 * time.Millisecond
-	// hearAgainMin and hearAgainMax bound the pauses of hearCommit.
-	hearAgainMin = time.Millisecond
-	hearAgainMax = 64 * time.Millisecond
+	// learnRetryMin and learnRetryMax bound the pauses of learnCommit.
+	learnRetryMin = time.Millisecond
+	learnRetryMax = 64 * time.Millisecond
 )
 
 // reader confirms read indexes (R7), in rounds: what arrives during a round waits
@@ -73,11 +73,11 @@ func (r *Replica) ReadIndex(ctx context.Context) error {
 		if r.ctx.Err() != nil {
 			return readError(r.errStopped())
 		}
-		sidelined := r.store.sideline.next()
+		sidelined := r.sideline.next()
 		if err := r.refusal(r.standing.get().MayRead(facts{r})); err != nil {
 			return readError(err)
 		}
-		err := r.readOnce(ctx, sidelined)
+		err := r.reader.readOnce(ctx, sidelined)
 		if err == nil {
 			return nil
 		}
@@ -102,13 +102,14 @@ func readError(err error) error {
 	return &e
 }
 
-func (r *Replica) readOnce(ctx, sidelined context.Context) error {
+func (q *reader) readOnce(ctx, sidelined context.Context) error {
+	r := q.r
 	type result struct {
 		answer readAnswer
 		err    error
 	}
 	ch := make(chan result, 1)
-	r.reader.join(readWait{done: func(a readAnswer, err error) { ch <- result{a, err} }})
+	q.join(readWait{done: func(a readAnswer, err error) { ch <- result{a, err} }})
 	var got result
 	select {
 	case got = <-ch:
@@ -120,7 +121,7 @@ func (r *Replica) readOnce(ctx, sidelined context.Context) error {
 	if got.err != nil {
 		return got.err
 	}
-	if err := r.awaitIndex(ctx, sidelined, got.answer.index); err != nil {
+	if err := q.awaitIndex(ctx, sidelined, got.answer.index); err != nil {
 		return err
 	}
 	if _, term, leads := r.leading(); got.answer.led && (!leads || term != got.answer.term) {
@@ -156,11 +157,11 @@ func (q *reader) join(w readWait) {
 // kick starts the next round if possible. Callers: a read that joins, the end of a round, a
 // change of leadership.
 func (q *reader) kick() {
+	plantRead(q)
 	inst, term, leads := q.r.leading()
 	_, _, ready := q.r.ready()
 	leader, known := q.r.leader()
 	broken := q.r.failure() != nil
-	ready = ready || planted.On(planted.VerifyLeaderReads)
 	start := broken || leads && ready || !leads && known && leader != q.r.id
 	q.mu.Lock()
 	round := q.next
@@ -257,11 +258,8 @@ func (q *reader) stop() {
 // askVoters confirms the commit index. The order of the steps is what makes it
 // linearizable: the entry of this term is applied (ready), then the commit index is
 // taken, and only then the voters are asked.
-func (q *reader) askVoters(round *readRound, inst *instance, term uint64) {
-	round.term, round.index = term, q.r.committed(inst)
-	if q.plantedRead(round, inst) {
-		return
-	}
+func (q *reader) askVoters(round *readRound, inst *adapter.Instance, term uint64) {
+	round.term, round.index = term, inst.DurableCommitIndex()
 	var others []kv.ServerID
 	voters := 0
 	for _, m := range q.r.members() {
@@ -278,16 +276,16 @@ func (q *reader) askVoters(round *readRound, inst *instance, term uint64) {
 	round.need = voters/2 + 1
 	round.outstanding = len(others)
 	if len(others) == 0 || round.votes >= round.need {
-		q.tally(round, termsAnswer{}, 0)
+		q.tally(round, probeResult{}, 0)
 		return
 	}
 	for _, id := range others {
-		q.r.host.terms.ask(id, func(a termsAnswer) { q.tally(round, a, 1) })
+		q.r.host.prober.ask(id, func(a probeResult) { q.tally(round, a, 1) })
 	}
 }
 
 // tally counts so many answers, and ends the round when it is decided.
-func (q *reader) tally(round *readRound, a termsAnswer, answers int) {
+func (q *reader) tally(round *readRound, a probeResult, answers int) {
 	round.mu.Lock()
 	round.outstanding -= answers
 	if a.known && a.term == round.term {
@@ -312,11 +310,6 @@ func (q *reader) tally(round *readRound, a termsAnswer, answers int) {
 	}
 }
 
-// committed returns the commit index, as far as others may know it.
-func (r *Replica) committed(inst *instance) uint64 {
-	return r.store.own.durable(inst.raft.CommitIndex())
-}
-
 // askLeader asks the leader for an index that it has confirmed after this. The question contains
 // this replica's term, which counts as its confirmation.
 func (q *reader) askLeader(round *readRound, leader kv.ServerID) {
@@ -328,79 +321,78 @@ func (q *reader) askLeader(round *readRound, leader kv.ServerID) {
 		q.end(round, readAnswer{}, err)
 		return
 	}
-	req := appendUvarint(envelope{from: q.r.id, to: leader}.append(nil), q.r.host.termsOf(q.r.id).term)
+	req := binary.AppendUvarint(wire.Envelope{From: q.r.id, To: leader}.Append(nil), q.r.host.probeOf(q.r.id).term)
 	// The leader may have to finish a round with its voters, and begin another.
-	deadline := time.Now().Add(q.r.host.terms.timeout + allowance(q.r.host.opts.Mesh, leader.Node) + 2*q.r.farthestVoter(0))
+	deadline := time.Now().Add(q.r.host.prober.timeout + wire.Allowance(q.r.host.opts.Mesh, leader.Node) + 2*q.r.farthestVoter(0))
 	q.r.host.opts.Mesh.Send(leader.Node, peer.MethodReadIndex, req, deadline, func(resp []byte, err error) {
 		if err != nil {
 			q.end(round, readAnswer{}, err)
 			return
 		}
-		in := wireReader{rest: resp}
-		in.format()
-		answer := readAnswer{index: in.uvarint(), term: in.uvarint()}
-		if !in.failed {
-			q.r.hearCommit(leader, answer, hearAgainMin)
+		in := wire.Reader{Rest: resp}
+		in.Format()
+		answer := readAnswer{index: in.Uvarint(), term: in.Uvarint()}
+		if !in.Failed {
+			q.r.reader.learnCommit(leader, answer, learnRetryMin)
 		}
-		q.end(round, answer, in.done("read index"))
+		q.end(round, answer, in.Done("read index"))
 	})
 }
 
-// hearCommit passes on to Raft what the leader's next message would say: that index is
+// learnCommit passes on to Raft what the leader's next message would say: that index is
 // committed. Otherwise a read of a quiet shard would wait for that message. The leader could
 // have sent it: it is ready, so the entry at its commit index belongs to its own term (R6).
-// Raft checks that its log has that entry. If the entry is still on its way, hearCommit looks again
+// Raft checks that its log has that entry. If the entry is still on its way, learnCommit looks again
 // after a while, and then after twice as long.
-func (r *Replica) hearCommit(leader kv.ServerID, a readAnswer, again time.Duration) {
+func (q *reader) learnCommit(leader kv.ServerID, a readAnswer, again time.Duration) {
+	r := q.r
 	inst := r.inst.Load()
 	if inst == nil || r.machine.Applied().Index >= a.index || r.standing.mute() {
 		return
 	}
-	if inst.raft.LastIndex() < a.index {
-		if again <= hearAgainMax {
-			r.host.later(again, func() { r.hearCommit(leader, a, 2*again) })
+	if inst.LastIndex() < a.index {
+		if again <= learnRetryMax {
+			r.host.later(again, func() { q.learnCommit(leader, a, 2*again) })
 		}
 		return
 	}
-	m := &raft.AppendEntriesRequest{
-		RPCHeader:         headerOf(envelope{from: leader}),
-		Term:              a.term,
-		PrevLogEntry:      a.index,
-		PrevLogTerm:       a.term,
-		LeaderCommitIndex: a.index,
-	}
-	_ = inst.inbox.deliver(m, 0, func(any, error) {}) // the leader's own message follows
+	inst.NoteCommit(leader, a.term, a.index) // if it is dropped, the leader's own message follows
 }
 
 // handleReadIndex serves a follower's askLeader. It does not block.
-func (r *Replica) handleReadIndex(from kv.ServerID, term uint64, reply func([]byte, error)) {
+func (r *Replica) handleReadIndex(e wire.Envelope, in *wire.Reader, reply func([]byte, error)) error {
+	term := in.Uvarint()
+	if err := in.Done("question for an index"); err != nil {
+		return malformed(err)
+	}
 	answer := func(a readAnswer, err error) {
 		if err != nil {
 			reply(nil, err)
 			return
 		}
-		reply(appendUvarint(appendUvarint([]byte{wireFormat}, a.index), a.term), nil)
+		reply(binary.AppendUvarint(binary.AppendUvarint([]byte{wire.Format}, a.index), a.term), nil)
 	}
 	// Read the members first: if this replica still leads afterwards, no later leader has changed them.
-	decisive := r.majorityWith(from)
+	decisive := r.reader.majorityWith(e.From)
 	inst, own, leads := r.leading()
 	switch {
 	case !leads:
 		answer(readAnswer{}, r.errNotLeader())
 	case decisive && term == own && r.readyTerm.Load() == own:
-		answer(readAnswer{index: r.committed(inst), term: own}, nil)
+		answer(readAnswer{index: inst.DurableCommitIndex(), term: own}, nil)
 	default:
 		r.reader.join(readWait{remote: true, done: answer})
 	}
+	return nil
 }
 
 // majorityWith reports whether this replica and another one are a majority of the voters.
-func (r *Replica) majorityWith(other kv.ServerID) bool {
-	members, both := r.members(), 0
+func (q *reader) majorityWith(other kv.ServerID) bool {
+	members, both := q.r.members(), 0
 	for _, m := range members {
-		if m.Voter && (m.ID == r.id || m.ID == other) {
+		if m.Voter && (m.ID == q.r.id || m.ID == other) {
 			both++
 		}
 	}
-	return both > voters(members)/2 || planted.On(planted.TwoConfirm)
+	return both > voters(members)/2
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -179,8 +181,8 @@ func TestFreshLeaderDoesNotRead(t *testing.T) {
 			if !cut.Load() || m != peer.MethodAppendEntries {
 				return false
 			}
-			in := &wireReader{rest: req}
-			a, err := in.decodeAppend(in.envelope())
+			in := &wire.Reader{Rest: req}
+			a, err := adapter.DecodeAppend(in, in.Envelope())
 			return err == nil && len(a.Entries) > 0
 		}
 		for _, g := range gates {
@@ -320,8 +322,8 @@ func TestFollowerReadMeetsAnEntry(t *testing.T) {
 				if to != slow.id.Node || m != peer.MethodAppendEntries {
 					return false
 				}
-				in := &wireReader{rest: req}
-				a, err := in.decodeAppend(in.envelope())
+				in := &wire.Reader{Rest: req}
+				a, err := adapter.DecodeAppend(in, in.Envelope())
 				return err == nil && len(a.Entries) > 0
 			}
 		})

@@ -1,9 +1,12 @@
 package raftnode
 
 import (
+	"encoding/binary"
 	"fmt"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 )
 
 // Kind determines where a replica's state machine keeps its state.
@@ -57,13 +60,11 @@ func (r *Record) logKind() Kind {
 }
 
 const (
-	recordFormat       = 2
-	recordFormatFirst  = 1 // has one more byte after the kind:
-	firstSharedLog     = 1
-	firstBoltLog       = 2
-	recordPayloadMax   = 64 << 10
-	configurationMax   = 64 // members of one group
-	configurationBytes = 64 << 10
+	recordFormat      = 2
+	recordFormatFirst = 1 // has one more byte after the kind:
+	firstSharedLog    = 1
+	firstBoltLog      = 2
+	recordPayloadMax  = 64 << 10
 )
 
 // validate checks a record before it is stored.
@@ -80,7 +81,7 @@ func (r *Record) validate(node kv.NodeID) error {
 	if len(r.Members) == 0 {
 		return nil
 	}
-	if err := validateMembers(r.ID.Shard, r.Members); err != nil {
+	if err := adapter.ValidateMembers(r.ID.Shard, r.Members); err != nil {
 		return err
 	}
 	for _, m := range r.Members {
@@ -106,18 +107,18 @@ func (r *Record) encode() []byte {
 
 // decodeRecord reads what encode wrote.
 func decodeRecord(id kv.ServerID, data []byte) (Record, error) {
-	in := wireReader{rest: data}
-	format := in.byte()
-	if in.failed || format != recordFormat && format != recordFormatFirst {
+	in := &wire.Reader{Rest: data}
+	format := in.Byte()
+	if in.Failed || format != recordFormat && format != recordFormatFirst {
 		return Record{}, kv.UnknownFormat("the record of replica "+id.String(), int(format), recordFormat)
 	}
-	r := Record{ID: id, Kind: Kind(in.byte()), FirstLevel: format == recordFormatFirst}
+	r := Record{ID: id, Kind: Kind(in.Byte()), FirstLevel: format == recordFormatFirst}
 	if r.FirstLevel {
-		r.boltLog = in.byte() == firstBoltLog
+		r.boltLog = in.Byte() == firstBoltLog
 	}
-	r.Members = in.members()
-	r.Payload = append([]byte(nil), in.rest...)
-	if in.failed {
+	r.Members = decodeMemberList(in)
+	r.Payload = append([]byte(nil), in.Rest...)
+	if in.Failed {
 		return Record{}, fmt.Errorf("record of %s: %d bytes do not decode", id, len(data))
 	}
 	if err := r.validate(id.Node); err != nil {
@@ -127,23 +128,23 @@ func decodeRecord(id kv.ServerID, data []byte) (Record, error) {
 }
 
 func appendMembers(out []byte, members []kv.Member) []byte {
-	out = appendUvarint(out, uint64(len(members)))
+	out = binary.AppendUvarint(out, uint64(len(members)))
 	for _, m := range members {
-		out = appendServerID(out, m.ID)
-		out = appendBool(out, m.Voter)
+		out = wire.AppendServerID(out, m.ID)
+		out = wire.AppendBool(out, m.Voter)
 	}
 	return out
 }
 
-func (in *wireReader) members() []kv.Member {
-	n := in.uvarint()
-	if in.failed || n > configurationMax {
-		in.failed = true
+func decodeMemberList(in *wire.Reader) []kv.Member {
+	n := in.Uvarint()
+	if in.Failed || n > adapter.MembersMax {
+		in.Failed = true
 		return nil
 	}
 	var members []kv.Member
 	for range n {
-		members = append(members, kv.Member{ID: in.serverID(), Voter: in.bool()})
+		members = append(members, kv.Member{ID: in.ServerID(), Voter: in.Bool()})
 	}
 	return members
 }

@@ -2,16 +2,17 @@ package raftnode
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -27,9 +28,9 @@ const (
 
 // The questions of peer.MethodRepair. All are answered without content, or refused.
 const (
-	askWhole byte = iota + 1 // whether the replica has an undamaged state
-	askDonor                 // whether it also leads, and has the sender as a member
-	askState                 // the same, and that it sends a state at or above an index
+	askHealthy byte = iota + 1 // whether the replica has an undamaged state
+	askDonor                   // whether it also leads, and has the sender as a member
+	askState                   // the same, and that it sends a state at or above an index
 )
 
 // Repairable is a StateMachine that can be damaged without ending its replica (R17). Its Apply
@@ -42,6 +43,7 @@ type Repairable interface {
 
 // repair is the progress of a replica's repair, and of those that it serves (R17).
 type repair struct {
+	r       *Replica
 	fetched bool // a state was installed since the start; owned by the supervisor
 
 	mu      sync.Mutex
@@ -61,11 +63,12 @@ func (r *Replica) damage() error {
 }
 
 // resume applies the log again if the replica has halted, and no new state has restarted its Raft.
-func (r *Replica) resume() {
+func (x *repair) resume() {
+	r := x.r
 	if !r.standing.get().Halted() {
 		return
 	}
-	r.tell(func() {
+	r.enqueue(func() {
 		if r.standing.get().Halted() && r.inst.Load() != nil {
 			r.restartInstance("no state has replaced the damaged one; applying the log again", func() error { return nil })
 		}
@@ -86,7 +89,7 @@ func (r *Replica) Repair() (relieved bool) {
 		return false
 	}
 	if r.damage() == nil {
-		r.resume() // a read error may have passed
+		r.repair.resume() // a read error may have passed
 		return false
 	}
 	r.mu.Lock()
@@ -96,29 +99,30 @@ func (r *Replica) Repair() (relieved bool) {
 	if r.repair.since.IsZero() && !r.closing {
 		r.repair.since = time.Now()
 		r.standing.on(standing.FindCopy)
-		r.wg.Go(r.runRepair)
+		r.wg.Go(r.repair.run)
 	}
 	return !r.standing.get().Hopeless()
 }
 
-// runRepair returns when the state is whole, or the replica has stopped.
-func (r *Replica) runRepair() {
+// run returns when the state is whole, or the replica has stopped.
+func (x *repair) run() {
+	r := x.r
 	cause, began := r.damage(), time.Now()
 	r.log.Error("the replica's data is damaged; fetching a whole copy", "err", cause)
 	for r.damage() != nil && r.failure() == nil && r.ctx.Err() == nil {
 		var found bool
 		_, _, led := r.leading()
 		if led {
-			found = r.yieldToWhole()
+			found = x.yieldToHealthy()
 		} else {
-			found = r.fetchState(time.Since(began) >= repairByMove)
+			found = x.fetchState(time.Since(began) >= repairByMove)
 		}
 		if found {
 			r.standing.on(standing.FindCopy)
 		} else if led || time.Since(began) >= repairByMove {
 			r.standing.on(standing.FindNoCopy)
 		}
-		r.awaitRepair(repairRetry, func() bool { _, _, leads := r.leading(); return leads != led })
+		x.await(repairRetry, func() bool { _, _, leads := r.leading(); return leads != led })
 	}
 	if r.damage() == nil {
 		r.log.Info("the replica's data is whole again", "took", time.Since(began))
@@ -126,37 +130,39 @@ func (r *Replica) runRepair() {
 			hook(r.id, cause)
 		}
 	}
-	r.repair.mu.Lock()
-	defer r.repair.mu.Unlock()
-	r.repair.since = time.Time{}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.since = time.Time{}
 }
 
-// awaitRepair waits until the state is whole or done returns true, at most for limit.
-func (r *Replica) awaitRepair(limit time.Duration, done func() bool) {
-	for began := time.Now(); r.damage() != nil && time.Since(began) < limit && !done(); {
+// await waits until the state is whole or done returns true, at most for limit.
+func (x *repair) await(limit time.Duration, done func() bool) {
+	for began := time.Now(); x.r.damage() != nil && time.Since(began) < limit && !done(); {
 		select {
 		case <-time.After(repairPoll):
-		case <-r.ctx.Done():
+		case <-x.r.ctx.Done():
 			return
 		}
 	}
 }
 
-func (r *Replica) askRepair(node kv.NodeID, question byte) error {
+func (x *repair) ask(node kv.NodeID, question byte) error {
+	r := x.r
 	ctx, cancel := context.WithTimeout(r.ctx, r.host.opts.Timing.Election)
 	defer cancel()
-	req := appendUvarint(appendServerID([]byte{wireFormat, question}, r.id), r.machine.Applied().Index)
+	req := binary.AppendUvarint(wire.AppendServerID([]byte{wire.Format, question}, r.id), r.machine.Applied().Index)
 	_, err := peer.Call(ctx, r.host.opts.Mesh, node, peer.MethodRepair, req)
 	return err
 }
 
-// yieldToWhole hands leadership to a voter that is not damaged, and reports whether there is one.
-func (r *Replica) yieldToWhole() (found bool) {
+// yieldToHealthy hands leadership to a voter that is not damaged, and reports whether there is one.
+func (x *repair) yieldToHealthy() (found bool) {
+	r := x.r
 	for _, m := range r.members() {
 		if !m.Voter || m.ID == r.id {
 			continue
 		}
-		if err := r.askRepair(m.ID.Node, askWhole); err != nil && !peer.LacksMethod(err) {
+		if err := x.ask(m.ID.Node, askHealthy); err != nil && !peer.LacksMethod(err) {
 			continue
 		}
 		found = true
@@ -169,7 +175,8 @@ func (r *Replica) yieldToWhole() (found bool) {
 
 // fetchState has the leader send its state, and reports whether it has a whole one. With impatient,
 // the replica stops if it applies nothing and the leader may be of a release that cannot send it.
-func (r *Replica) fetchState(impatient bool) (found bool) {
+func (x *repair) fetchState(impatient bool) (found bool) {
+	r := x.r
 	var nodes []kv.NodeID
 	if leader, ok := r.Leader(); ok {
 		nodes = append(nodes, leader)
@@ -179,11 +186,11 @@ func (r *Replica) fetchState(impatient bool) (found bool) {
 	errs := make([]error, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
-		wg.Go(func() { errs[i] = r.askRepair(node, askDonor) })
+		wg.Go(func() { errs[i] = x.ask(node, askDonor) })
 	}
 	wg.Wait()
 	if i := slices.Index(errs, nil); i >= 0 {
-		r.fetchFrom(nodes[i])
+		x.fetchFrom(nodes[i])
 		return true
 	}
 	old := slices.ContainsFunc(errs, peer.LacksMethod)
@@ -195,30 +202,31 @@ func (r *Replica) fetchState(impatient bool) (found bool) {
 
 // fetchFrom asks a leader for its state, and waits for it. The replica applies nothing meanwhile, or
 // it would overtake that state. It still votes and stores entries.
-func (r *Replica) fetchFrom(leader kv.NodeID) {
+func (x *repair) fetchFrom(leader kv.NodeID) {
+	r := x.r
 	r.standing.on(standing.Halt)
-	if r.askRepair(leader, askState) == nil {
+	if x.ask(leader, askState) == nil {
 		leads := func() bool { _, _, leads := r.leading(); return leads }
 		staging := func() bool {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			return r.stage != nil
 		}
-		r.awaitRepair(sendPatience, func() bool { return staging() || leads() })
+		x.await(sendTimeout, func() bool { return staging() || leads() })
 		for r.damage() != nil && r.ctx.Err() == nil && staging() && !leads() {
-			r.awaitRepair(repairPoll, leads)
+			x.await(repairPoll, leads)
 		}
 	}
-	r.resume()
+	x.resume()
 }
 
 // handleRepair answers the questions of a damaged replica. They are addressed to a node, because
 // the sender may not know the members of its shard.
 func (h *Host) handleRepair(from kv.NodeID, req []byte, reply func([]byte, error)) {
-	in := wireReader{rest: req}
-	in.format()
-	question, asker, index := in.byte(), in.serverID(), in.uvarint()
-	if in.done("question of a damaged replica") != nil || asker.Node != from || question < askWhole || question > askState {
+	in := wire.Reader{Rest: req}
+	in.Format()
+	question, asker, index := in.Byte(), in.ServerID(), in.Uvarint()
+	if in.Done("question of a damaged replica") != nil || asker.Node != from || question < askHealthy || question > askState {
 		reply(nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "malformed message from node %s", from))
 		return
 	}
@@ -230,51 +238,53 @@ func (h *Host) handleRepair(from kv.NodeID, req []byte, reply func([]byte, error
 	inst, term, ready := r.ready()
 	_, member := r.member(asker)
 	switch {
-	case question != askWhole && !(ready && member):
+	case question != askHealthy && !(ready && member):
 		reply(nil, r.errNotLeader())
-	case question == askState && !r.sendState(inst, term, asker, index):
+	case question == askState && !r.repair.sendState(inst, term, asker, index):
 		reply(nil, kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "replica %s is still sending its state", r.id))
 	default:
-		reply([]byte{wireFormat}, nil)
+		reply([]byte{wire.Format}, nil)
 	}
 }
 
 // sendState begins to send a state at or above an index, and reports false if it cannot now.
-func (r *Replica) sendState(inst *instance, term uint64, to kv.ServerID, index uint64) bool {
+func (x *repair) sendState(inst *adapter.Instance, term uint64, to kv.ServerID, index uint64) bool {
+	r := x.r
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.repair.mu.Lock()
-	defer r.repair.mu.Unlock()
-	if r.closing || r.repair.sending[to.Node] {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if r.closing || x.sending[to.Node] {
 		return false
 	}
-	if r.repair.sending == nil {
-		r.repair.sending = map[kv.NodeID]bool{}
+	if x.sending == nil {
+		x.sending = map[kv.NodeID]bool{}
 	}
-	r.repair.sending[to.Node] = true
+	x.sending[to.Node] = true
 	r.wg.Go(func() {
-		if err := r.carryState(inst, term, to, index); err != nil && r.ctx.Err() == nil {
+		if err := x.carryState(inst, term, to, index); err != nil && r.ctx.Err() == nil {
 			r.log.Warn("could not send the state to a damaged replica", "to", to.Node, "err", err)
 		}
-		r.repair.mu.Lock()
-		defer r.repair.mu.Unlock()
-		delete(r.repair.sending, to.Node)
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		delete(x.sending, to.Node)
 	})
 	return true
 }
 
-func (r *Replica) carryState(inst *instance, term uint64, to kv.ServerID, index uint64) error {
-	ctx, cancel := context.WithTimeout(r.ctx, sendPatience)
+func (x *repair) carryState(inst *adapter.Instance, term uint64, to kv.ServerID, index uint64) error {
+	r := x.r
+	ctx, cancel := context.WithTimeout(r.ctx, sendTimeout)
 	defer cancel()
 	// The receiver may have been applying entries while it asked.
-	if err := r.WaitApplied(ctx, max(index, inst.raft.CommitIndex())); err != nil {
+	if err := r.WaitApplied(ctx, max(index, inst.CommitIndex())); err != nil {
 		return err
 	}
-	meta, data, err := r.snaps.Open(snapshotID)
+	at, data, err := r.snaps.OpenImage()
 	if err != nil {
 		return err
 	}
-	_, err = r.sendSnapshot(inst.transport, to, &raft.InstallSnapshotRequest{Term: term, LastLogIndex: meta.Index, LastLogTerm: meta.Term}, data)
+	_, err = r.snaps.SendSnapshot(inst, to, adapter.Snapshot{Term: term, LastIndex: at.Index, LastTerm: at.Term, Data: data})
 	return errors.Join(err, data.Close())
 }
 
@@ -283,7 +293,8 @@ var errStateMissing = errors.New("its state is lost")
 
 // awaitsState takes the outcome of starting Raft. It reports whether that failed for lack of a state
 // which another node may send.
-func (r *Replica) awaitsState(err error) bool {
+func (x *repair) awaitsState(err error) bool {
+	r := x.r
 	if !errors.Is(err, errStateMissing) || r.host.opts.Peers == nil {
 		r.standing.on(standing.HaveState)
 		return false
@@ -293,20 +304,20 @@ func (r *Replica) awaitsState(err error) bool {
 	return true
 }
 
-// damageProblem returns the problem of a damaged replica, nil for a whole one.
-func (r *Replica) damageProblem() *kv.Problem {
-	cause := r.damage()
+// problem returns the problem of a damaged replica, nil for a whole one.
+func (x *repair) problem() *kv.Problem {
+	cause := x.r.damage()
 	if cause == nil {
 		return nil
 	}
 	p := &kv.Problem{Code: "replica-damaged", Severity: kv.SeverityWarning, Summary: fmt.Sprintf("its data is damaged: %v", cause),
 		Help: "nothing: it is being rebuilt from a whole copy. Check the node's disk"}
-	r.repair.mu.Lock()
-	defer r.repair.mu.Unlock()
-	if !r.repair.since.IsZero() {
-		p.SinceMs = r.repair.since.UnixMilli()
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if !x.since.IsZero() {
+		p.SinceMs = x.since.UnixMilli()
 	}
-	if r.standing.get().Hopeless() {
+	if x.r.standing.get().Hopeless() {
 		p.Severity = kv.SeverityCritical
 		p.Help = "no whole copy can be reached, so this one is kept: start the shard's other nodes. If there is none, restore a backup"
 	}

@@ -9,16 +9,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
 const (
-	// installStop bounds how long Raft may take to stop when it is to
+	// restartStopTimeout bounds how long Raft may take to stop when it is to
 	// be started again.
-	installStop = 30 * time.Second
+	restartStopTimeout = 30 * time.Second
 	// supervisorJobsMax bounds the supervisor's queue.
 	supervisorJobsMax = 8
 	// startTermRetry is the pause before a start-of-term entry that was refused is
@@ -45,47 +44,46 @@ type Replica struct {
 	saves    saves
 	pace     pace
 	repair   repair
+	sideline sideline
 	supervisor
 	state
 }
 
 // supervisor is the goroutine that owns the instance, with its channels.
 type supervisor struct {
-	ctx      context.Context // ends when the replica closes
-	cancel   context.CancelCauseFunc
-	wg       sync.WaitGroup // every goroutine of the replica except the supervisor
-	kept     chan struct{}  // closed when the supervisor has ended
-	ended    chan struct{}  // closed when the replica has
-	observed chan raft.Observation
-	jobs     chan func() // run by the supervisor between other work
-	leaving  *instance   // did not stop in time; owned by the supervisor, and later by close
-	checked  bool        // checkLog was called; owned by the supervisor
+	ctx            context.Context // ends when the replica closes
+	cancel         context.CancelCauseFunc
+	wg             sync.WaitGroup    // every goroutine of the replica except the supervisor
+	supervisorDone chan struct{}     // closed when the supervisor has ended
+	ended          chan struct{}     // closed when the replica has ended
+	roleChanged    chan struct{}     // holds one after a change of role or leader
+	jobs           chan func()       // run by the supervisor between other work
+	leaving        *adapter.Instance // did not stop in time; owned by the supervisor, and later by close
+	checked        bool              // checkLog was called; owned by the supervisor
 }
 
-// state is what others look at.
+// state holds the fields that other goroutines read.
 type state struct {
-	inst      atomic.Pointer[instance] // nil while Raft does not run
-	readyTerm atomic.Uint64            // the newest term in which this replica was a ready leader (R6)
-	standing  standingCell             // decides what it may do
-	goneTerm  atomic.Uint64            // the term in which it led when it was given up; 0 = it did not lead
-	config    atomic.Pointer[configView]
+	inst      atomic.Pointer[adapter.Instance]      // nil while Raft does not run
+	readyTerm atomic.Uint64                         // the newest term in which this replica was a ready leader (R6)
+	standing  standingCell                          // decides what it may do
+	goneTerm  atomic.Uint64                         // the term in which it led when it was given up; 0 = it did not lead
+	config    atomic.Pointer[adapter.Configuration] // the last known one
 	// appliedConfig is what AppliedMembers returned last.
 	appliedConfig atomic.Pointer[appliedConfig]
 	received      atomic.Int64             // bytes of the snapshot that is being received
 	logBegan      atomic.Pointer[position] // where its log ended at the start; nil until that is known
-	// lastLeader is the last known leader, in both forms.
-	lastLeader atomic.Pointer[parsedID]
 
 	sinceSnapshot atomic.Int64 // entries that were applied
 	transfers     transfers
 	followers     followers
 
-	mu      sync.Mutex
-	closing bool
-	closed  bool // entirely
-	stage   *stage
-	lead    leadership // as last passed to the hooks
-	hurried time.Time  // when it last stood for election ahead of the timeout
+	mu                sync.Mutex
+	closing           bool
+	closed            bool // close has completed
+	stage             *stage
+	lead              leadership // as last passed to the hooks
+	lastEarlyElection time.Time  // when it last stood for election ahead of the timeout
 }
 
 // leadership is the leader as a replica knows it.
@@ -103,18 +101,18 @@ func (r *Replica) Record() Record { return r.record }
 // Machine is the replica's state machine, for reads.
 func (r *Replica) Machine() StateMachine { return r.machine }
 
-// keep is the supervisor's goroutine.
-func (r *Replica) keep() {
-	defer close(r.kept)
+// supervise is the supervisor's goroutine.
+func (r *Replica) supervise() {
+	defer close(r.supervisorDone)
 	r.runInstance()
 	for {
 		if r.failure() != nil {
-			if err := r.stopInstance(installStop); err != nil {
+			if err := r.stopInstance(restartStopTimeout); err != nil {
 				r.log.Error("a failed replica does not stop", "err", err)
 			}
 		}
 		select {
-		case <-r.observed:
+		case <-r.roleChanged:
 			r.noticeLeadership()
 		case job := <-r.jobs:
 			job()
@@ -124,9 +122,9 @@ func (r *Replica) keep() {
 	}
 }
 
-// tell queues a job for the supervisor. It returns false if the supervisor is stopping or its
+// enqueue queues a job for the supervisor. It returns false if the supervisor is stopping or its
 // queue is full.
-func (r *Replica) tell(job func()) bool {
+func (r *Replica) enqueue(job func()) bool {
 	select {
 	case r.jobs <- job:
 		return true
@@ -141,7 +139,7 @@ func (r *Replica) runInstance() {
 		return
 	}
 	inst, err := r.startInstance()
-	if r.awaitsState(err) {
+	if r.repair.awaitsState(err) {
 		return
 	}
 	if err != nil {
@@ -168,34 +166,34 @@ func (r *Replica) stopInstanceBy(ctx context.Context) error {
 	if r.leaving == nil {
 		return nil
 	}
-	if err := r.leaving.stop(ctx); err != nil {
+	if err := r.leaving.Stop(ctx); err != nil {
 		return err
 	}
 	r.leaving = nil
 	return nil
 }
 
-// failed is the scope of a failure.
-type failed bool
+// failureScope is what a failure affects.
+type failureScope bool
 
 const (
 	// replicaFailed: something of this replica does not fit together.
-	replicaFailed failed = false
+	replicaFailed failureScope = false
 	// storageFailed: a write or sync failed, so the disk may contain something else than what
 	// was written.
-	storageFailed failed = true
+	storageFailed failureScope = true
 )
 
 // fail stops the replica for good (R12): it is mute from now on, and the supervisor ends Raft.
 // Only the first failure counts.
-func (r *Replica) fail(what failed, err error) {
+func (r *Replica) fail(scope failureScope, err error) {
 	if !r.standing.note(standing.Event{Kind: standing.Fail, Err: err}) {
 		return
 	}
 	r.log.Error("replica has failed and stops", "err", err)
-	r.tell(func() {}) // if the queue is full, the supervisor notices anyway
+	r.enqueue(func() {}) // if the queue is full, the supervisor notices anyway
 	if hook := r.host.opts.Hooks.Failed; hook != nil {
-		hook(r.id, err, bool(what))
+		hook(r.id, err, bool(scope))
 	}
 	r.wake()
 }
@@ -209,7 +207,7 @@ func (r *Replica) gone() bool {
 	return errors.Is(r.failure(), ErrGone)
 }
 
-// giveUp stops the replica as fail does, and is no failure.
+// giveUp stops the replica as fail does, but reports no failure.
 func (r *Replica) giveUp(why error) {
 	if _, term, leads := r.leading(); leads {
 		r.goneTerm.Store(term)
@@ -218,11 +216,11 @@ func (r *Replica) giveUp(why error) {
 		return
 	}
 	r.log.Info("the replica stops", "why", why)
-	r.tell(func() {})
+	r.enqueue(func() {})
 	r.wake()
 }
 
-// wake has everything that waits look at the state again.
+// wake makes waiting proposals and reads check the state again.
 func (r *Replica) wake() {
 	r.proposer.queue.signal()
 	r.reader.leaderChanged()
@@ -230,52 +228,33 @@ func (r *Replica) wake() {
 
 // leader returns the current leader as far as this replica knows.
 func (r *Replica) leader() (kv.ServerID, bool) {
-	inst := r.inst.Load()
-	if inst == nil {
-		return kv.ServerID{}, false
+	if inst := r.inst.Load(); inst != nil {
+		return inst.Leader()
 	}
-	_, id := inst.raft.LeaderWithID()
-	if id == "" {
-		return kv.ServerID{}, false
-	}
-	if last := r.lastLeader.Load(); last != nil && last.text == id {
-		return last.id, true
-	}
-	leader, err := kv.ParseServerID(string(id))
-	if err == nil {
-		r.lastLeader.Store(&parsedID{text: id, id: leader})
-	}
-	return leader, err == nil
-}
-
-// parsedID is a server id as the library names it and as we do: every read asks for
-// the leader's, and it rarely changes.
-type parsedID struct {
-	text raft.ServerID
-	id   kv.ServerID
+	return kv.ServerID{}, false
 }
 
 // Leader returns the node that leads the shard as far as this replica knows.
 func (r *Replica) Leader() (kv.NodeID, bool) {
 	id, ok := r.leader()
-	if !ok || r.aside() {
+	if !ok || r.sidelined() {
 		return 0, false
 	}
 	return id.Node, true
 }
 
 // leading reports whether this replica leads, and in which term.
-func (r *Replica) leading() (*instance, uint64, bool) {
+func (r *Replica) leading() (*adapter.Instance, uint64, bool) {
 	inst := r.inst.Load()
 	if inst == nil || r.failure() != nil {
 		return nil, 0, false
 	}
-	term, ok := inst.leading()
+	term, ok := inst.Leading()
 	return inst, term, ok
 }
 
 // ready is leading, and the start-of-term entry is applied (R6).
-func (r *Replica) ready() (*instance, uint64, bool) {
+func (r *Replica) ready() (*adapter.Instance, uint64, bool) {
 	inst, term, ok := r.leading()
 	return inst, term, ok && r.readyTerm.Load() == term
 }
@@ -313,7 +292,7 @@ func (r *Replica) noticeLeadership() {
 
 // startTerm proposes the first entry of a leader's term (R6) from a goroutine of
 // its own, because it may take long to be committed.
-func (r *Replica) startTerm(inst *instance, term uint64) {
+func (r *Replica) startTerm(inst *adapter.Instance, term uint64) {
 	r.standing.on(standing.Accept) // no append will end its refusals
 	r.wg.Add(1)
 	go func() {
@@ -335,20 +314,20 @@ func (r *Replica) startTerm(inst *instance, term uint64) {
 // tryStartTerm returns false if it must be tried again. The leader accepts no writes before it knows the
 // clocks of a majority: the shard's time would be that of its last entry, perhaps long ago, and what
 // is to expire a minute later would disappear at once.
-func (r *Replica) tryStartTerm(inst *instance, term uint64) bool {
+func (r *Replica) tryStartTerm(inst *adapter.Instance, term uint64) bool {
 	now, known := r.now()
 	if !known {
 		r.host.askClocks(r)
 		return false
 	}
 	data, err := kv.EncodeEntry(kv.Stamp{Term: term, Ceiling: kv.VersionAt(now) + ceilingWindow, NowMs: now}, nil)
-	if err != nil || !inst.begin() {
+	if err != nil || !inst.Begin() {
 		return true
 	}
-	defer inst.end()
-	result, err := r.entryResponse(inst.raft.Apply(data, 0))
+	defer inst.End()
+	result, err := inst.Apply(data).Wait()
 	if err != nil {
-		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		if errors.Is(err, adapter.ErrTransferring) {
 			r.transferRefused()
 		}
 		return kv.OutcomeOf(err) != kv.OutcomeNotApplied
@@ -394,40 +373,6 @@ func (r *Replica) WaitApplied(ctx context.Context, index uint64) error {
 	}
 }
 
-// configView is the newest configuration of an instance, taken apart.
-type configView struct {
-	of      *raft.Server // the library's first server; it makes a new slice for each configuration
-	count   int
-	members []kv.Member
-}
-
-// members returns the newest configuration, committed or not. It must not be changed. Without a
-// running Raft it is the last known one.
-func (r *Replica) members() []kv.Member {
-	view := r.config.Load()
-	inst := r.inst.Load()
-	if inst == nil {
-		if view == nil {
-			return nil
-		}
-		return view.members
-	}
-	servers := inst.raft.GetConfiguration().Configuration().Servers
-	if len(servers) == 0 {
-		return nil
-	}
-	if view != nil && view.of == &servers[0] && view.count == len(servers) {
-		return view.members
-	}
-	members, err := membersOf(raft.Configuration{Servers: servers})
-	if err != nil {
-		r.fail(replicaFailed, fmt.Errorf("configuration: %w", err))
-		return nil
-	}
-	r.config.Store(&configView{of: &servers[0], count: len(servers), members: members})
-	return members
-}
-
 // close stops the replica and waits for all of it until ctx ends. After an error, it may be
 // called again.
 func (r *Replica) close(ctx context.Context) error {
@@ -440,7 +385,7 @@ func (r *Replica) close(ctx context.Context) error {
 	}
 	r.cancel(errors.New("the replica is closing"))
 	select {
-	case <-r.kept:
+	case <-r.supervisorDone:
 	case <-ctx.Done():
 		return fmt.Errorf("replica %s is busy: %w", r.id, ctx.Err())
 	}

@@ -3,9 +3,8 @@ package raftnode
 import (
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
 
@@ -22,13 +21,13 @@ type Reserve interface {
 }
 
 // noteRoom records the outcome of an append, and returns for how long entries have been refused.
-func (r *Replica) noteRoom(refused bool) time.Duration {
+func (s *logStore) noteRoom(refused bool) time.Duration {
 	if !refused {
-		r.standing.on(standing.Accept)
+		s.r.standing.on(standing.Accept)
 		return 0
 	}
-	r.standing.note(standing.Event{Kind: standing.Refuse, Time: time.Now()})
-	if since := r.standing.get().RefusingSince(); !since.IsZero() {
+	s.r.standing.note(standing.Event{Kind: standing.Refuse, Time: time.Now()})
+	if since := s.r.standing.get().RefusingSince(); !since.IsZero() {
 		return time.Since(since)
 	}
 	return 0 // another append has found room meanwhile
@@ -45,17 +44,17 @@ func roomProblem(since time.Time) *kv.Problem {
 }
 
 // room returns an error if the disk is too full to accept more from a leader.
-func (r *Replica) room() error {
-	if r.host.opts.Room == nil || r.id.Shard == kv.MetaShard {
+func (s *logStore) room() error {
+	if s.r.host.opts.Room == nil || s.r.id.Shard == kv.MetaShard {
 		return nil
 	}
-	return r.host.opts.Room()
+	return s.r.host.opts.Room()
 }
 
 // roomForSnapshot is room for a snapshot, which does not use the reserve.
-func (r *Replica) roomForSnapshot() error {
-	err := r.room()
-	r.noteRoom(err != nil)
+func (s *logStore) roomForSnapshot() error {
+	err := s.room()
+	s.noteRoom(err != nil)
 	return err
 }
 
@@ -63,22 +62,22 @@ func (r *Replica) roomForSnapshot() error {
 // entries that add no data. It also takes those that a majority cannot commit without this replica,
 // because no delete could follow them. A leader stops proposing such entries when it learns that its
 // followers are full.
-func (r *Replica) roomFor(m *raft.AppendEntriesRequest) error {
-	err, reserve := r.room(), r.host.opts.Reserve
+func (s *logStore) roomFor(m *adapter.AppendRequest) error {
+	err, reserve := s.room(), s.r.host.opts.Reserve
 	if err != nil && reserve != nil && reserve.Left() {
 		first := firstAddingData(m.Entries, reserve)
-		if first == 0 || first > m.LeaderCommitIndex && r.noteRoom(true) >= neededAfter {
+		if first == 0 || first > m.LeaderCommitIndex && s.noteRoom(true) >= neededAfter {
 			err = nil
 		}
 	}
-	r.noteRoom(err != nil)
+	s.noteRoom(err != nil)
 	return err
 }
 
 // firstAddingData returns the index of the first entry that adds data, 0 if there is none.
-func firstAddingData(entries []*raft.Log, reserve Reserve) uint64 {
+func firstAddingData(entries []*adapter.Entry, reserve Reserve) uint64 {
 	for _, l := range entries {
-		if l.Type != raft.LogCommand {
+		if l.Type != adapter.EntryCommand {
 			continue
 		}
 		e, err := kv.DecodeEntry(l.Index, l.Term, l.Data)

@@ -9,6 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -20,24 +22,24 @@ func TestEmptyReplicaVotesAndDoesNotStand(t *testing.T) {
 		c.create(2, testShard, 1, nil)
 		pause(100 * time.Millisecond)
 		two := c.replica(2).id
-		ask := func(from kv.ServerID, m peer.Method, b ballot) (granted bool, err error) {
+		ask := func(from kv.ServerID, m peer.Method, b wire.Ballot) (granted bool, err error) {
 			ctx, cancel := within(time.Second)
 			defer cancel()
-			data, err := peer.Call(ctx, c.nodes[1].mesh, 2, m, encodeBallot(envelope{from: from, to: two}, b))
+			data, err := peer.Call(ctx, c.nodes[1].mesh, 2, m, wire.EncodeBallot(wire.Envelope{From: from, To: two}, b))
 			if err == nil {
-				_, granted, err = decodeVote(data)
+				_, granted, err = wire.DecodeVote(data)
 			}
 			return granted, err
 		}
 		expect := func(what string, want bool, from kv.ServerID, m peer.Method, term uint64) {
 			t.Helper()
-			if granted, err := ask(from, m, ballot{term: term, lastIndex: 99, lastTerm: 40}); err != nil || granted != want {
+			if granted, err := ask(from, m, wire.Ballot{Term: term, LastIndex: 99, LastTerm: 40}); err != nil || granted != want {
 				t.Errorf("%s: granted %t, %v", what, granted, err)
 			}
 		}
 		one := kv.ServerID{Node: 1, Shard: testShard, Incarnation: 1}
 		other := kv.ServerID{Node: 1, Shard: testShard, Incarnation: 2}
-		if _, err := ask(one, peer.MethodTimeoutNow, ballot{}); err == nil {
+		if _, err := ask(one, peer.MethodTimeoutNow, wire.Ballot{}); err == nil {
 			t.Error("it accepted a request to start an election")
 		}
 		c.replica(2).Stand()
@@ -133,7 +135,7 @@ func TestLogIsReconciledWithTheState(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				if err := log.SetUint64(keyCurrentTerm, 4); err != nil {
+				if err := log.SetUint64(adapter.KeyCurrentTerm, 4); err != nil {
 					t.Fatal(err)
 				}
 				n.mesh = nil
@@ -177,11 +179,11 @@ func TestDamagedChunksAreRefused(t *testing.T) {
 		sum := castagnoli()
 		_, _ = sum.Write(data)
 		send := func(change func(*chunk)) (chunkAnswer, error) {
-			ck := chunk{term: 1, stream: 7, index: 5, terms: 1, last: true, sum: sum.Sum32(), data: data}
+			ck := chunk{term: 1, stream: 7, index: 5, lastTerm: 1, last: true, sum: sum.Sum32(), data: data}
 			change(&ck)
 			ctx, cancel := within(time.Second)
 			defer cancel()
-			resp, err := peer.Call(ctx, c.nodes[1].mesh, 2, peer.MethodSnapshotChunk, ck.encode(envelope{from: c.replica(1).id, to: two.id}))
+			resp, err := peer.Call(ctx, c.nodes[1].mesh, 2, peer.MethodSnapshotChunk, ck.encode(wire.Envelope{From: c.replica(1).id, To: two.id}))
 			if err != nil {
 				return chunkAnswer{}, err
 			}

@@ -59,7 +59,7 @@ func (r *Replica) problem() *kv.Problem {
 	if c, cut := r.standing.get().Cut(); cut {
 		p = cutProblem(c)
 	}
-	if p = cmp.Or(r.damageProblem(), r.doubtProblem(), p); p != nil {
+	if p = cmp.Or(r.repair.problem(), doubter{r}.problem(), p); p != nil {
 		p.Node, p.Shard = r.id.Node, r.id.Shard
 	}
 	return p

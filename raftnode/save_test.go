@@ -57,19 +57,19 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 		l := c.leader()
 		disk := c.nodes[l.id.Node].disks[testShard]
 		disk.fill(true)
-		before := l.snaps.flushedIndex()
+		before := l.snaps.Flushed().Index
 		for i := range 300 {
 			c.mustPut(l, "k", fmt.Sprint(i))
 		}
 		pause(time.Minute)
-		if s := l.Status(); s.Failure != "" || problemOf(l) != "state-not-saved" || l.snaps.flushedIndex() != before {
-			t.Fatalf("on a full disk: flushed at %d, %+v", l.snaps.flushedIndex(), s)
+		if s := l.Status(); s.Failure != "" || problemOf(l) != "state-not-saved" || l.snaps.Flushed().Index != before {
+			t.Fatalf("on a full disk: flushed at %d, %+v", l.snaps.Flushed().Index, s)
 		}
 		if first, _ := c.nodes[l.id.Node].logs.store(l.id).FirstIndex(); first > before+1 {
 			t.Fatalf("the log begins at %d, the state on disk is at %d", first, before)
 		}
 		disk.fill(false)
-		c.until("flushed", time.Minute, func() bool { return l.snaps.flushedIndex() >= 300 && problemOf(l) == "" })
+		c.until("flushed", time.Minute, func() bool { return l.snaps.Flushed().Index >= 300 && problemOf(l) == "" })
 	})
 }
 

@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -119,17 +120,17 @@ func (h *Host) watchDisk() {
 		}
 		if time.Since(asleep) > diskCheckEvery+slowFor/2 {
 			h.disk.forget()
-		} else if _, suspect := h.disk.latency(); suspect && !planted.On(planted.StallIgnored) {
+		} else if _, suspect := h.disk.latency(); suspect {
 			h.judgeDisk()
 		}
-		timer.Reset(untilTick(time.Now(), diskCheckEvery))
+		timer.Reset(adapter.UntilTick(time.Now(), diskCheckEvery))
 	}
 }
 
 // voterAnswer is what another voter of a replica's shard has answered.
 type voterAnswer struct {
 	id kv.ServerID
-	termsAnswer
+	probeResult
 }
 
 // judgeDisk compares a suspect disk with those of the nodes that share shards with this one.
@@ -177,7 +178,7 @@ func (h *Host) askOtherVoters() map[*Replica][]voterAnswer {
 		answers[r] = list
 		wg.Add(len(others))
 		for i, m := range others {
-			h.terms.ask(m.ID, func(a termsAnswer) {
+			h.prober.ask(m.ID, func(a probeResult) {
 				list[i] = voterAnswer{m.ID, a}
 				wg.Done()
 			})
@@ -208,7 +209,7 @@ func (r *Replica) yield(fast []voterAnswer) {
 			best = a
 		}
 	}
-	req := envelope{from: r.id, to: best.id}.append(nil)
+	req := wire.Envelope{From: r.id, To: best.id}.Append(nil)
 	r.host.opts.Mesh.Send(best.id.Node, peer.MethodTimeoutNow, req, time.Now().Add(r.host.opts.Timing.Election), func(_ []byte, err error) {
 		if err == nil {
 			r.stepAside(term)

@@ -1,29 +1,25 @@
 package raftnode
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 const (
-	// A snapshot that is being sent keeps the log from being cut, because the follower needs what
+	// A snapshot that is being sent keeps the log from being truncated, because the follower needs what
 	// follows it: until it has made no progress for sendingProtects, or the node's logs have
 	// exhausted their budget.
 	sendingProtects = 10 * time.Minute
-
-	// snapshotID names the one snapshot that there ever is: the state itself.
-	snapshotID = "state"
 )
 
-// snapshots implements raft.SnapshotStore without storing anything: a replica's snapshot is its
+// snapshots stores nothing: a replica's snapshot is its
 // state at the last flushed applied record (R9), and a follower is sent the state of the
 // moment.
 type snapshots struct {
@@ -35,57 +31,27 @@ type snapshots struct {
 	nextKey int
 }
 
-var _ raft.SnapshotStore = (*snapshots)(nil)
-
 // errSending: no snapshot is taken while one is sent.
 var errSending = errors.New("a snapshot is being sent to a follower, which needs the log that follows it")
 
-// metaOf describes the state at an applied record.
-func (s *snapshots) metaOf(a kv.Applied) (*raft.SnapshotMeta, error) {
-	c, err := decodeConfiguration(s.r.id.Shard, a.Config)
-	if err != nil {
-		return nil, fmt.Errorf("replica %s: state at %d: %w", s.r.id, a.Index, err)
-	}
-	return &raft.SnapshotMeta{
-		Version:            raft.SnapshotVersionMax,
-		ID:                 snapshotID,
-		Index:              a.Index,
-		Term:               a.Term,
-		Configuration:      c,
-		ConfigurationIndex: a.ConfigIndex,
-	}, nil
-}
-
-// List returns the state that is known to be on disk.
-func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
+// Flushed returns the newest applied record that is on disk.
+func (s *snapshots) Flushed() kv.Applied {
 	s.mu.Lock()
-	flushed := s.flushed
-	s.mu.Unlock()
-	if flushed.Index == 0 {
-		return nil, nil
-	}
-	meta, err := s.metaOf(flushed)
-	if err != nil {
-		return nil, err
-	}
-	return []*raft.SnapshotMeta{meta}, nil
+	defer s.mu.Unlock()
+	return s.flushed
 }
 
-// Open returns a view of the current state, which may be newer than the one that List returned.
-// Its size is not known beforehand; the receiver counts.
-func (s *snapshots) Open(string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+// OpenImage returns the current state.
+func (s *snapshots) OpenImage() (kv.Applied, io.ReadCloser, error) {
 	image, err := s.r.machine.Image()
 	if err != nil {
-		return nil, nil, fmt.Errorf("replica %s: image: %w", s.r.id, err)
+		return kv.Applied{}, nil, fmt.Errorf("replica %s: image: %w", s.r.id, err)
 	}
-	meta, err := s.metaOf(image.Applied())
-	if err != nil {
-		return nil, nil, errors.Join(err, image.Close())
-	}
-	return meta, s.stream(image), nil
+	applied := image.Applied()
+	return applied, s.stream(image), nil
 }
 
-// stream reads an image, which writes itself, and keeps the log from being cut
+// stream reads an image, which writes itself, and keeps the log from being truncated
 // until it is closed.
 func (s *snapshots) stream(image Image) io.ReadCloser {
 	s.mu.Lock()
@@ -144,13 +110,6 @@ func (s *snapshots) protected(now time.Time) bool {
 	return false
 }
 
-// flushedIndex returns the index up to which the state is known to be on disk.
-func (s *snapshots) flushedIndex() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.flushed.Index
-}
-
 // flushedTo notes that the state is on disk at least up to an applied record.
 func (s *snapshots) flushedTo(a kv.Applied) {
 	s.mu.Lock()
@@ -160,25 +119,12 @@ func (s *snapshots) flushedTo(a kv.Applied) {
 	}
 }
 
-// Create returns the object that the library passes to Persist.
-func (s *snapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configuration, uint64, raft.Transport) (raft.SnapshotSink, error) {
-	return noSink{}, nil
-}
-
-// noSink is a snapshot that is stored elsewhere: Persist does it.
-type noSink struct{}
-
-func (noSink) Write([]byte) (int, error) { return 0, errors.New("the state is the snapshot") }
-func (noSink) Close() error              { return nil }
-func (noSink) Cancel() error             { return nil }
-func (noSink) ID() string                { return snapshotID }
-
-// begin is called between two applies. What Persist makes durable includes
-// everything applied before this call, so the log may be cut up to here
+// BeginFlush is called between two applies. What Persist makes durable includes
+// everything applied before this call, so the log may be truncated up to here
 // (R10).
-func (s *snapshots) begin() (raft.FSMSnapshot, error) {
+func (s *snapshots) BeginFlush() (adapter.Flush, error) {
 	if cause := s.r.failure(); cause != nil {
-		return nil, cause // the library counts entries as applied that were not, and would cut them off
+		return nil, cause // the library counts entries as applied that were not, and would truncate them
 	}
 	if s.r.standing.get().Halted() {
 		return nil, errors.New("the state is damaged and is being replaced")
@@ -186,7 +132,7 @@ func (s *snapshots) begin() (raft.FSMSnapshot, error) {
 	if s.protected(time.Now()) {
 		return nil, errSending
 	}
-	p := &persisted{s: s, applied: s.r.machine.Applied(), start: time.Now()}
+	p := &stateFlush{s: s, applied: s.r.machine.Applied(), start: time.Now()}
 	p.entries = s.r.sinceSnapshot.Swap(0)
 	if s.r.record.Kind == Durable {
 		return p, nil
@@ -199,8 +145,8 @@ func (s *snapshots) begin() (raft.FSMSnapshot, error) {
 	return p, nil
 }
 
-// persisted is raft.FSMSnapshot.
-type persisted struct {
+// stateFlush implements adapter.Flush.
+type stateFlush struct {
 	s       *snapshots
 	applied kv.Applied
 	image   Image // of machines in memory
@@ -212,13 +158,12 @@ type persisted struct {
 // Persist puts the state on disk: a durable machine flushes itself, one in memory
 // is written to a file. After an error the log is kept, and the host tries
 // again (R15).
-func (p *persisted) Persist(raft.SnapshotSink) error {
+func (p *stateFlush) Persist() error {
 	var err error
-	switch {
-	case p.image != nil:
+	if p.image != nil {
 		err = p.s.r.files.write(p.image)
-	case !planted.On(planted.CutBeforeFlush):
-		err = p.s.r.machine.Flush()
+	} else {
+		err = flushForTruncation(p.s.r.machine)
 	}
 	if hook := p.s.r.host.opts.Hooks.SnapshotTaken; hook != nil {
 		hook(p.s.r.id, time.Since(p.start), err)
@@ -232,8 +177,45 @@ func (p *persisted) Persist(raft.SnapshotSink) error {
 }
 
 // Release is called when the library is done with it.
-func (p *persisted) Release() {
+func (p *stateFlush) Release() {
 	if p.image != nil {
 		_ = p.image.Close() // nothing depends on it
+	}
+}
+
+// Snapshot has the state put on disk and the log truncated. It returns when that is
+// done; having nothing new is no error.
+func (r *Replica) Snapshot(ctx context.Context) error {
+	_, err := r.snapshot(ctx, r.host.logs.limits().Usual/keptShare)
+	return err
+}
+
+// snapshot is Snapshot that leaves keep bytes of the log. It returns the size of what it removed.
+func (r *Replica) snapshot(ctx context.Context, keep int64) (int64, error) {
+	inst := r.inst.Load()
+	if inst == nil || r.failure() != nil || !inst.Begin() {
+		return 0, r.errStopped()
+	}
+	if _, leads := inst.Leading(); !leads {
+		r.followers.forget()
+	}
+	var freed int64
+	done := make(chan error, 1)
+	r.wg.Go(func() {
+		defer inst.End()
+		err := inst.Flush()
+		if err == nil {
+			freed, err = r.store.truncate(keep)
+		}
+		done <- err
+	})
+	select {
+	case err := <-done:
+		if err != nil {
+			return 0, withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone, "replica %s: snapshot: %w", r.id, err))
+		}
+		return freed, nil
+	case <-ctx.Done():
+		return 0, readError(r.errWaited(ctx, "snapshot"))
 	}
 }

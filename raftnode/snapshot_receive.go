@@ -19,7 +19,7 @@ const (
 	stageIdle = 30 * time.Second
 	stagesMax = 4
 	// stageCallsMax bounds the messages of one that wait: a window of them, and a few
-	// late doubles.
+	// late duplicates.
 	stageCallsMax = sendWindow + 4
 )
 
@@ -34,16 +34,16 @@ type stage struct {
 	leader uint64 // the term of the leader that sends
 	calls  chan stageCall
 	start  time.Time
-	giveUp context.CancelFunc
-	given  context.Context // ends when a newer leader sends its own
+	cancel context.CancelFunc
+	ctx    context.Context // ends when a newer leader sends its own
 
-	// Of the goroutine only:
-	offset uint64
-	sum    hash.Hash32
-	whole  bool           // the last chunk was taken
-	pipe   *io.PipeWriter // to the machine
-	read   chan stageRead // the machine's result
-	staged Staged         // that, once it is there
+	// Owned by the goroutine:
+	offset   uint64
+	sum      hash.Hash32
+	complete bool           // the last chunk was taken
+	pipe     *io.PipeWriter // to the machine
+	read     chan stageRead // the machine's result
+	staged   Staged         // set once the machine has read the snapshot
 	// install is not nil once the supervisor has been asked to install.
 	install chan error
 }
@@ -64,7 +64,7 @@ func (r *Replica) receiveChunk(c *chunk, reply func(chunkAnswer, error)) {
 	inst := r.inst.Load()
 	term := uint64(0)
 	if inst != nil {
-		term = inst.raft.CurrentTerm()
+		term = inst.Term()
 	}
 	switch {
 	case c.term < term:
@@ -79,7 +79,7 @@ func (r *Replica) receiveChunk(c *chunk, reply func(chunkAnswer, error)) {
 	}
 	var err error
 	if c.offset == 0 {
-		err = r.roomForSnapshot()
+		err = r.store.roomForSnapshot()
 	}
 	if err == nil {
 		err = r.stageChunk(stageCall{c: c, reply: reply})
@@ -106,7 +106,7 @@ func (r *Replica) stageChunk(call stageCall) error {
 		}
 	case r.stage != nil:
 		if call.c.term > r.stage.leader {
-			r.stage.giveUp() // its sender no longer leads
+			r.stage.cancel() // its sender no longer leads
 		}
 		return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "replica %s is receiving another snapshot", r.id)
 	case call.c.offset > 0:
@@ -116,15 +116,15 @@ func (r *Replica) stageChunk(call stageCall) error {
 	case !r.host.stages.TryAcquire(1):
 		return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "node %s is receiving %d snapshots", r.id.Node, stagesMax)
 	}
-	given, giveUp := context.WithCancel(r.ctx)
+	ctx, cancel := context.WithCancel(r.ctx)
 	r.stage = &stage{
 		r:      r,
 		leader: call.c.term,
-		given:  given,
-		giveUp: giveUp,
+		ctx:    ctx,
+		cancel: cancel,
 		stream: call.c.stream,
 		index:  call.c.index,
-		term:   call.c.terms,
+		term:   call.c.lastTerm,
 		calls:  make(chan stageCall, stageCallsMax),
 		start:  time.Now(),
 		sum:    castagnoli(),
@@ -139,10 +139,10 @@ func (r *Replica) stageChunk(call stageCall) error {
 func (s *stage) run() {
 	defer s.r.wg.Done()
 	defer s.r.host.stages.Release(1)
-	defer s.giveUp()
+	defer s.cancel()
 	s.feed()
 	// A machine that does not read must not keep the replica from ending.
-	unblock := context.AfterFunc(s.given, func() { _ = s.pipe.CloseWithError(context.Canceled) }) // never fails
+	unblock := context.AfterFunc(s.ctx, func() { _ = s.pipe.CloseWithError(context.Canceled) }) // never fails
 	err := s.collect()
 	unblock()
 	s.r.received.Store(0)
@@ -195,7 +195,7 @@ func (s *stage) forget(reason error) {
 func (s *stage) collect() error {
 	idle := time.NewTimer(stageIdle)
 	defer idle.Stop()
-	superseded := s.given.Done()
+	superseded := s.ctx.Done()
 	for {
 		select {
 		case call := <-s.calls:
@@ -213,11 +213,11 @@ func (s *stage) collect() error {
 		case err := <-s.install:
 			return err
 		case <-idle.C:
-			if !s.whole {
+			if !s.complete {
 				return errors.New("the sender has fallen silent")
 			}
 		case <-superseded:
-			if !s.whole && s.r.ctx.Err() == nil {
+			if !s.complete && s.r.ctx.Err() == nil {
 				return errors.New("a newer leader sends its own")
 			}
 			superseded = nil // all of it is here, and what it has is committed
@@ -225,7 +225,7 @@ func (s *stage) collect() error {
 			if s.install != nil {
 				select { // the supervisor may be installing
 				case <-s.install:
-				case <-s.r.kept:
+				case <-s.r.supervisorDone:
 				}
 			}
 			return s.r.ctx.Err()
@@ -237,12 +237,12 @@ func (s *stage) collect() error {
 func (s *stage) handle(c *chunk) (chunkAnswer, error) {
 	next := chunkAnswer{status: chunkNext, offset: s.offset}
 	switch {
-	case c.index != s.index || c.terms != s.term:
+	case c.index != s.index || c.lastTerm != s.term:
 		return chunkAnswer{}, kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "replica %s receives the state at %d, not at %d", s.r.id, s.index, c.index)
-	case s.whole:
+	case s.complete:
 		return chunkAnswer{status: chunkInstalling}, nil
 	case c.offset != s.offset:
-		// A double of what came before, or the one before this was lost.
+		// A duplicate, or the previous chunk was lost.
 		return next, nil
 	}
 	_, _ = s.sum.Write(c.data) // never fails
@@ -260,7 +260,7 @@ func (s *stage) handle(c *chunk) (chunkAnswer, error) {
 		next.offset = s.offset
 		return next, nil
 	}
-	s.whole = true
+	s.complete = true
 	_ = s.pipe.Close() // never fails; only now does the machine see the end
 	return chunkAnswer{status: chunkInstalling}, nil
 }
@@ -271,14 +271,14 @@ func (s *stage) haveRead(read stageRead) error {
 	switch {
 	case read.err != nil:
 		return read.err
-	case !s.whole:
+	case !s.complete:
 		return errors.New("the machine did not read the whole snapshot")
 	}
 	if at := s.staged.Applied(); at.Index != s.index || at.Term != s.term {
 		return kv.Errorf(kv.CodeCorrupt, kv.OutcomeNotApplied, "the state is at %d of term %d, but %d of term %d was announced", at.Index, at.Term, s.index, s.term)
 	}
 	s.install = make(chan error, 1)
-	if !s.r.tell(func() { s.install <- s.r.install(s.staged) }) {
+	if !s.r.enqueue(func() { s.install <- s.r.install(s.staged) }) {
 		return s.r.errStopped()
 	}
 	return nil
@@ -295,7 +295,7 @@ func (r *Replica) install(staged Staged) error {
 	if !r.needs(index) {
 		return nil
 	}
-	if err := r.stopInstance(installStop); err != nil {
+	if err := r.stopInstance(restartStopTimeout); err != nil {
 		r.fail(replicaFailed, err)
 		return err
 	}

@@ -8,9 +8,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -19,13 +19,13 @@ const (
 	// fills a network of 1 GiB/s with answers after 2 ms, and bounds what both ends
 	// hold of it.
 	sendWindow = 8
-	// chunkTimeout bounds one message of a snapshot, sendPatience how long a
-	// receiver may answer nothing useful, installPatience how long it may take to
+	// chunkTimeout bounds one message of a snapshot, sendTimeout how long a
+	// receiver may answer nothing useful, installTimeout how long it may take to
 	// restore.
-	chunkTimeout    = 5 * time.Second
-	sendPatience    = 15 * time.Second
-	installPatience = 10 * time.Minute
-	chunkRetry      = 50 * time.Millisecond
+	chunkTimeout   = 5 * time.Second
+	sendTimeout    = 15 * time.Second
+	installTimeout = 10 * time.Minute
+	chunkRetry     = 50 * time.Millisecond
 	// paceKeepAlive is how long the receiver may hear nothing while this node keeps to
 	// its limit; well below stageIdle.
 	paceKeepAlive = 5 * time.Second
@@ -38,17 +38,17 @@ const (
 // is sent again by itself.
 type sending struct {
 	r    *Replica
-	t    *transport
+	from *adapter.Instance
 	to   kv.ServerID
 	sum  hash.Hash32
 	next chunk // what follows the window; without data
 
-	flight []flying // oldest first, at most sendWindow
-	spare  [][]byte // buffers that no chunk needs any more
+	flight []chunkInFlight // oldest first, at most sendWindow
+	spare  [][]byte        // buffers that no chunk needs any more
 }
 
-// flying is a chunk whose answer has not been looked at.
-type flying struct {
+// chunkInFlight is a chunk whose answer has not been looked at.
+type chunkInFlight struct {
 	c       chunk
 	message []byte // owned by the mesh until the answer
 	answer  <-chan chunkReply
@@ -59,27 +59,27 @@ type chunkReply struct {
 	err error
 }
 
-// sendSnapshot carries the state to a follower and returns when it is installed
+// SendSnapshot carries the state to a follower and returns when it is installed
 // there, or fails. The library calls it from the goroutine that replicates to
 // this one follower; heartbeats have another.
-func (r *Replica) sendSnapshot(t *transport, to kv.ServerID, m *raft.InstallSnapshotRequest, data io.Reader) (*raft.InstallSnapshotResponse, error) {
-	start := time.Now()
-	s := &sending{r: r, t: t, to: to, sum: castagnoli()}
-	s.next = chunk{term: m.Term, stream: rand.Uint64(), index: m.LastLogIndex, terms: m.LastLogTerm}
-	answer, err := s.run(data)
+func (snaps *snapshots) SendSnapshot(from *adapter.Instance, to kv.ServerID, m adapter.Snapshot) (newerTerm uint64, err error) {
+	r, start := snaps.r, time.Now()
+	s := &sending{r: r, from: from, to: to, sum: castagnoli()}
+	s.next = chunk{term: m.Term, stream: rand.Uint64(), index: m.LastIndex, lastTerm: m.LastTerm}
+	answer, err := s.run(m.Data)
 	if hook := r.host.opts.Hooks.SnapshotSent; hook != nil {
 		hook(r.id, to.Node, int64(s.next.offset), time.Since(start), err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("send the state at %d to %s: %w", m.LastLogIndex, to, err)
+		return 0, fmt.Errorf("send the state at %d to %s: %w", m.LastIndex, to, err)
 	}
 	if answer.status == chunkStale {
-		return &raft.InstallSnapshotResponse{Term: answer.term}, nil
+		return answer.term, nil
 	}
 	// It has the state at index, which is committed, so it agrees with this leader
 	// up to there, whatever its term is.
-	r.log.Info("a follower has installed the state", "to", to.Node, "index", m.LastLogIndex, "bytes", s.next.offset)
-	return &raft.InstallSnapshotResponse{Term: m.Term, Success: true}, nil
+	r.log.Info("a follower has installed the state", "to", to.Node, "index", m.LastIndex, "bytes", s.next.offset)
+	return 0, nil
 }
 
 // run sends everything and returns the receiver's last answer. The first and the last chunk are
@@ -142,8 +142,8 @@ func (s *sending) buffer() []byte {
 func (s *sending) launch(c chunk) {
 	answer := make(chan chunkReply, 1)
 	message := c.append(s.buffer()[:0], s.envelope())
-	s.flight = append(s.flight, flying{c, message, answer})
-	s.t.send(peer.MethodSnapshotChunk, s.to, message, chunkTimeout, func(data []byte, err error) {
+	s.flight = append(s.flight, chunkInFlight{c, message, answer})
+	s.from.Send(peer.MethodSnapshotChunk, s.to, message, chunkTimeout, func(data []byte, err error) {
 		reply := chunkReply{err: err}
 		if err == nil {
 			reply.chunkAnswer, reply.err = decodeChunkAnswer(data)
@@ -182,8 +182,8 @@ func (s *sending) land() (answer chunkAnswer, lost bool, err error) {
 		s.flight = append(s.flight[:0], s.flight[1:]...)
 		s.spare = append(s.spare, f.c.data, f.message)
 		return answer, lost, nil
-	case <-s.t.stop:
-		return chunkAnswer{}, false, raft.ErrTransportShutdown
+	case <-s.from.Stopped():
+		return chunkAnswer{}, false, adapter.ErrStopped
 	}
 }
 
@@ -197,8 +197,8 @@ func (s *sending) pace(n int) error {
 	for wait := limiter.ReserveN(time.Now(), min(n, limiter.Burst())).Delay(); wait > 0; wait -= paceKeepAlive {
 		select {
 		case <-time.After(min(wait, paceKeepAlive)):
-		case <-s.t.stop:
-			return raft.ErrTransportShutdown
+		case <-s.from.Stopped():
+			return adapter.ErrStopped
 		}
 		if wait > paceKeepAlive {
 			empty := s.next
@@ -211,8 +211,8 @@ func (s *sending) pace(n int) error {
 // deliver sends a chunk until the receiver has it. After the last one it asks until
 // the state is installed.
 func (s *sending) deliver(c *chunk) (chunkAnswer, error) {
-	heard := time.Now()                      // the last answer of any kind
-	patience := time.Now().Add(sendPatience) // for progress
+	heard := time.Now()                     // the last answer of any kind
+	patience := time.Now().Add(sendTimeout) // for progress
 	installing := false
 	for {
 		answer, err := s.once(c)
@@ -225,7 +225,7 @@ func (s *sending) deliver(c *chunk) (chunkAnswer, error) {
 			return answer, nil
 		case err == nil && answer.status == chunkInstalling && c.last:
 			if !installing {
-				installing, patience = true, time.Now().Add(installPatience)
+				installing, patience = true, time.Now().Add(installTimeout)
 			}
 			wait = installPoll
 		case err == nil && answer.status == chunkNext && answer.offset >= c.end() && !c.last:
@@ -237,13 +237,13 @@ func (s *sending) deliver(c *chunk) (chunkAnswer, error) {
 		case kv.CodeOf(err) == kv.CodeStorageFull:
 			wait = fullRetry
 		}
-		if now := time.Now(); now.After(patience) || now.Sub(heard) > sendPatience {
+		if now := time.Now(); now.After(patience) || now.Sub(heard) > sendTimeout {
 			return answer, fmt.Errorf("no progress at %d: the receiver is at %d, %v", c.offset, answer.offset, err)
 		}
 		select {
 		case <-time.After(wait):
-		case <-s.t.stop:
-			return answer, raft.ErrTransportShutdown
+		case <-s.from.Stopped():
+			return answer, adapter.ErrStopped
 		}
 	}
 }
@@ -254,10 +254,10 @@ func gaveUp(err error) bool {
 	return err != nil && (code == kv.CodeConflict || code == kv.CodeCorrupt)
 }
 
-func (s *sending) envelope() envelope { return envelope{from: s.r.id, to: s.to} }
+func (s *sending) envelope() wire.Envelope { return wire.Envelope{From: s.r.id, To: s.to} }
 
 func (s *sending) once(c *chunk) (chunkAnswer, error) {
-	data, err := s.t.call(peer.MethodSnapshotChunk, s.to, c.encode(s.envelope()), chunkTimeout)
+	data, err := s.from.Call(peer.MethodSnapshotChunk, s.to, c.encode(s.envelope()), chunkTimeout)
 	if err != nil {
 		return chunkAnswer{}, err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -37,7 +38,7 @@ func (c *testCluster) cutLog() {
 		})
 		store := n.logs.store(r.id)
 		first, _ := store.FirstIndex()
-		if flushed := r.snaps.flushedIndex(); first > 0 && first <= flushed {
+		if flushed := r.snaps.Flushed().Index; first > 0 && first <= flushed {
 			if err := store.DeleteRange(first, flushed); err != nil {
 				c.t.Fatal(err)
 			}
@@ -178,7 +179,7 @@ func TestSilentSender(t *testing.T) {
 			r := c.replica(slow)
 			return r.Status().Term > l.Status().Term || r.Status().Role != kv.RoleFollower
 		})
-		pause(stageIdle + sendPatience)
+		pause(stageIdle + sendTimeout)
 		if n := machineOf(c.replica(slow)).countStaged(0); n > 0 {
 			t.Fatalf("%d staged images are left", n)
 		}
@@ -205,9 +206,9 @@ func TestLostChunkIsSentAgain(t *testing.T) {
 				if m != peer.MethodSnapshotChunk {
 					return false
 				}
-				in := wireReader{rest: req}
-				in.envelope()
-				ck, err := in.decodeChunk()
+				in := wire.Reader{Rest: req}
+				in.Envelope()
+				ck, err := decodeChunk(&in)
 				if err != nil {
 					t.Error(err)
 					return false
@@ -328,12 +329,12 @@ func TestSnapshotsAreTakenByThemselves(t *testing.T) {
 		pause(3 * time.Second)
 		for id := range c.nodes {
 			r := c.replica(id)
-			if r.snaps.flushedIndex() < 200 {
-				t.Fatalf("node %s: flushed at %d", id, r.snaps.flushedIndex())
+			if r.snaps.Flushed().Index < 200 {
+				t.Fatalf("node %s: flushed at %d", id, r.snaps.Flushed().Index)
 			}
 			first, _ := c.nodes[id].logs.store(r.id).FirstIndex()
-			if first <= 1 || first > r.snaps.flushedIndex()+1 {
-				t.Fatalf("node %s: log begins at %d, flushed at %d", id, first, r.snaps.flushedIndex())
+			if first <= 1 || first > r.snaps.Flushed().Index+1 {
+				t.Fatalf("node %s: log begins at %d, flushed at %d", id, first, r.snaps.Flushed().Index)
 			}
 		}
 	})
@@ -440,7 +441,7 @@ func TestNoSnapshotAfterAFailure(t *testing.T) {
 		if put(r, "b", "2", time.Second) == nil {
 			t.Fatal("acknowledged without being applied")
 		}
-		if _, err := (fsm{r}).Snapshot(); err == nil {
+		if _, err := r.snaps.BeginFlush(); err == nil {
 			t.Error("a snapshot was taken")
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 )
 
 // snapshotChunkBytes is how much of a snapshot travels in one message.
@@ -12,14 +13,14 @@ const snapshotChunkBytes = 256 << 10
 // chunk is one message of a snapshot. Each repeats what the snapshot is, so that
 // any of them can be answered on its own.
 type chunk struct {
-	term   uint64 // of the leader that sends
-	stream uint64 // a random number for this attempt to send it
-	index  uint64 // of the state
-	terms  uint64 // the term of the entry at index
-	offset uint64 // of data in the whole
-	last   bool   // nothing follows; sum covers the whole
-	sum    uint32 // CRC-32C
-	data   []byte
+	term     uint64 // of the leader that sends
+	stream   uint64 // a random number for this attempt to send it
+	index    uint64 // of the state
+	lastTerm uint64 // the term of the entry at index
+	offset   uint64 // of data in the whole
+	last     bool   // nothing follows; sum covers the whole
+	sum      uint32 // CRC-32C
+	data     []byte
 }
 
 // end is the offset of what follows the chunk.
@@ -28,34 +29,34 @@ func (c *chunk) end() uint64 { return c.offset + uint64(len(c.data)) }
 // chunkOverhead bounds the size of a chunk's message beside its data.
 const chunkOverhead = 128
 
-func (c *chunk) encode(e envelope) []byte {
+func (c *chunk) encode(e wire.Envelope) []byte {
 	return c.append(make([]byte, 0, len(c.data)+chunkOverhead), e)
 }
 
-func (c *chunk) append(out []byte, e envelope) []byte {
-	out = e.append(out)
-	for _, v := range [...]uint64{c.term, c.stream, c.index, c.terms, c.offset} {
-		out = appendUvarint(out, v)
+func (c *chunk) append(out []byte, e wire.Envelope) []byte {
+	out = e.Append(out)
+	for _, v := range [...]uint64{c.term, c.stream, c.index, c.lastTerm, c.offset} {
+		out = binary.AppendUvarint(out, v)
 	}
-	out = appendBool(out, c.last)
+	out = wire.AppendBool(out, c.last)
 	out = binary.LittleEndian.AppendUint32(out, c.sum)
-	return appendBytes(out, c.data)
+	return wire.AppendBytes(out, c.data)
 }
 
 // decodeChunk reads the rest of a message after its envelope; data aliases it.
-func (in *wireReader) decodeChunk() (*chunk, error) {
+func decodeChunk(in *wire.Reader) (*chunk, error) {
 	c := &chunk{
-		term: in.uvarint(), stream: in.uvarint(), index: in.uvarint(), terms: in.uvarint(), offset: in.uvarint(),
-		last: in.bool(),
+		term: in.Uvarint(), stream: in.Uvarint(), index: in.Uvarint(), lastTerm: in.Uvarint(), offset: in.Uvarint(),
+		last: in.Bool(),
 	}
-	if b := in.take(4); b != nil {
+	if b := in.Take(4); b != nil {
 		c.sum = binary.LittleEndian.Uint32(b)
 	}
-	c.data = in.bytes(snapshotChunkBytes)
+	c.data = in.Bytes(snapshotChunkBytes)
 	if c.index == 0 || c.offset > 1<<62 {
-		in.failed = true
+		in.Failed = true
 	}
-	return c, in.done("snapshot chunk")
+	return c, in.Done("snapshot chunk")
 }
 
 // chunkStatus is the receiver's answer to a chunk.
@@ -75,17 +76,17 @@ type chunkAnswer struct {
 }
 
 func (a chunkAnswer) encode() []byte {
-	return appendUvarint(appendUvarint([]byte{wireFormat, byte(a.status)}, a.term), a.offset)
+	return binary.AppendUvarint(binary.AppendUvarint([]byte{wire.Format, byte(a.status)}, a.term), a.offset)
 }
 
 func decodeChunkAnswer(data []byte) (chunkAnswer, error) {
-	in := wireReader{rest: data}
-	in.format()
-	a := chunkAnswer{status: chunkStatus(in.byte()), term: in.uvarint(), offset: in.uvarint()}
+	in := wire.Reader{Rest: data}
+	in.Format()
+	a := chunkAnswer{status: chunkStatus(in.Byte()), term: in.Uvarint(), offset: in.Uvarint()}
 	if a.status < chunkNext || a.status > chunkStale {
-		in.failed = true
+		in.Failed = true
 	}
-	if err := in.done("answer to a snapshot chunk"); err != nil {
+	if err := in.Done("answer to a snapshot chunk"); err != nil {
 		return a, kv.Errorf(kv.CodeInternal, kv.OutcomeUnknown, "%w", err)
 	}
 	return a, nil

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -15,39 +15,36 @@ import (
 // after all. In between, the replica is mute (R13): the library's heartbeats do not depend on
 // the disk, so otherwise the others would follow a leader that can store nothing, for ever.
 func (r *Replica) stalled(begin bool) {
-	if planted.On(planted.StallIgnored) {
-		return
-	}
 	if hook := r.host.opts.Hooks.Stalled; hook != nil {
 		hook(r.id, begin)
 	}
 	if !begin {
 		r.log.Warn("a write to the Raft log has returned after its deadline")
-		r.comeBack()
+		r.unsuspend()
 		return
 	}
 	r.log.Warn("a write to the Raft log has passed its deadline; giving up leadership until it returns",
 		"deadline", r.host.opts.Timing.WriteDeadline)
-	r.standBack()
+	r.suspend()
 }
 
-// standBack makes the replica mute, and hands its requests and its leadership on, until comeBack.
-func (r *Replica) standBack() {
+// suspend makes the replica mute, and hands its requests and its leadership on, until unsuspend.
+func (r *Replica) suspend() {
 	r.standing.on(standing.Stall)
-	r.dismiss()
-	r.passOn()
+	r.endWaitingRequests()
+	r.askFollowerToStand()
 }
 
-func (r *Replica) comeBack() { r.standing.on(standing.Resume) }
+func (r *Replica) unsuspend() { r.standing.on(standing.Resume) }
 
-// passOn asks a follower to start an election. Which follower is up to date is not known here,
+// askFollowerToStand asks a follower to start an election. Which follower is up to date is not known here,
 // so any voter is asked. If it cannot win, the others' timeouts elect one that can.
-func (r *Replica) passOn() {
+func (r *Replica) askFollowerToStand() {
 	inst := r.inst.Load()
 	if inst == nil {
 		return
 	}
-	if _, leads := inst.leading(); !leads {
+	if _, leads := inst.Leading(); !leads {
 		return
 	}
 	others := slices.DeleteFunc(slices.Clone(r.members()), func(m kv.Member) bool { return !m.Voter || m.ID == r.id })
@@ -55,20 +52,20 @@ func (r *Replica) passOn() {
 		return
 	}
 	to := others[rand.IntN(len(others))].ID
-	req := envelope{from: r.id, to: to}.append(nil)
+	req := wire.Envelope{From: r.id, To: to}.Append(nil)
 	r.host.opts.Mesh.Send(to.Node, peer.MethodTimeoutNow, req, time.Now().Add(r.host.opts.Timing.Election),
 		func([]byte, error) {}) // best effort
 }
 
 // restart stops and starts Raft, for states from which the library does not recover by itself.
 func (r *Replica) restart(why string) {
-	r.tell(func() { r.restartInstance(why, func() error { return nil }) })
+	r.enqueue(func() { r.restartInstance(why, func() error { return nil }) })
 }
 
 // restartInstance is restart for the supervisor. It calls between while Raft is stopped.
 func (r *Replica) restartInstance(why string, between func() error) {
 	r.log.Warn("restarting this replica's Raft", "why", why)
-	err := r.stopInstance(installStop)
+	err := r.stopInstance(restartStopTimeout)
 	if err == nil {
 		err = between()
 	}
@@ -77,9 +74,4 @@ func (r *Replica) restartInstance(why string, between func() error) {
 		return
 	}
 	r.runInstance()
-}
-
-// errMute is the only answer of a mute replica (R12, R13).
-func (r *Replica) errMute() *kv.Error {
-	return withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s is mute", r.id))
 }

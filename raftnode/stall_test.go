@@ -159,7 +159,7 @@ func TestCorruptLogEntryStopsTheReplica(t *testing.T) {
 		}
 		c.converged()
 		one := c.replica(1)
-		next := l.inst.Load().raft.LastIndex() + 1
+		next := l.inst.Load().LastIndex() + 1
 		log.bad.Store(next)
 		c.putSomewhere("k", "w")
 		c.putSomewhere("k", "x")

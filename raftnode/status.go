@@ -1,10 +1,6 @@
 package raftnode
 
-import (
-	"github.com/hashicorp/raft"
-
-	"github.com/quorate-db/quorate/kv"
-)
+import "github.com/quorate-db/quorate/kv"
 
 // Failure returns why the replica has stopped for good, "" if it has not. It is cheaper than Status.
 func (r *Replica) Failure() string {
@@ -29,23 +25,20 @@ func (r *Replica) Status() kv.ReplicaStatus {
 	if inst == nil {
 		return s
 	}
-	s.Term = inst.raft.CurrentTerm()
-	s.LastIndex = inst.raft.LastIndex()
-	s.CommitIndex = inst.raft.CommitIndex()
-	aside := r.aside() // then the log may be out of reach
+	s.Term = inst.Term()
+	s.LastIndex = inst.LastIndex()
+	s.CommitIndex = inst.CommitIndex()
+	aside := r.sidelined() // then the log may be out of reach
 	if s.Leader, _ = r.Leader(); s.Leader == 0 && !aside {
-		if end, err := r.positionAt(s.LastIndex); err == nil {
+		if end, err := r.store.positionAt(s.LastIndex); err == nil {
 			s.LastTerm = end.term
 		}
 	}
-	switch inst.raft.State() {
-	case raft.Leader:
-		s.Role = kv.RoleLeader
+	switch s.Role = inst.Role(); s.Role {
+	case kv.RoleLeader:
 		_, _, ready := r.ready()
 		s.LeaderReady = ready && !aside
-	case raft.Candidate:
-		s.Role = kv.RoleCandidate
-	case raft.Follower:
+	case kv.RoleFollower:
 		s.Role = kv.RoleLearner
 		for _, m := range s.Members {
 			if m.ID == r.id && m.Voter {

@@ -1,9 +1,6 @@
 package raftnode
 
-import (
-	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
-)
+import "github.com/quorate-db/quorate/kv"
 
 const (
 	// A raise lifts the ceiling to ceilingWindowMs above the leader's clock. A new
@@ -26,18 +23,15 @@ const (
 // proposer's turn.
 type versions struct {
 	term    uint64     // in which last and ceiling were learnt
-	last    kv.Version // the largest that was given or applied
-	closed  kv.Version // nothing at or below it may be given any more
-	ceiling kv.Version // that holds once the entries in flight are applied
+	last    kv.Version // the largest that was assigned or applied
+	closed  kv.Version // nothing at or below it may be assigned any more
+	ceiling kv.Version // in force once the entries in flight are applied
 }
 
 // learn starts anew from what the machine has, for a term or after entries were
-// rejected or lost. Versions that were given already stay given.
+// rejected or lost. Assigned versions are not used again.
 func (v *versions) learn(term uint64, applied kv.Applied) {
 	v.last = max(v.last, applied.LastVersion)
-	if planted.On(planted.VersionsByClock) && term != v.term {
-		v.last = 0
-	}
 	v.term, v.ceiling = term, applied.Ceiling
 }
 

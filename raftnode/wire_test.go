@@ -13,16 +13,18 @@ import (
 
 	"github.com/quorate-db/quorate/internal/testing/sample"
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
-var testEnvelope = envelope{
-	from: kv.ServerID{Node: 1, Shard: 2, Incarnation: 1},
-	to:   kv.ServerID{Node: 1<<64 - 1, Shard: 2, Incarnation: 1 << 40},
+var testEnvelope = wire.Envelope{
+	From: kv.ServerID{Node: 1, Shard: 2, Incarnation: 1},
+	To:   kv.ServerID{Node: 1<<64 - 1, Shard: 2, Incarnation: 1 << 40},
 }
 
 func testMembers() []kv.Member {
-	return []kv.Member{{ID: testEnvelope.from, Voter: true}, {ID: testEnvelope.to}}
+	return []kv.Member{{ID: testEnvelope.From, Voter: true}, {ID: testEnvelope.To}}
 }
 
 func sampleAppend() *raft.AppendEntriesRequest {
@@ -39,9 +41,9 @@ func sampleAppend() *raft.AppendEntriesRequest {
 func TestAppendRoundTrip(t *testing.T) {
 	heartbeat := &raft.AppendEntriesRequest{Term: 3, Entries: []*raft.Log{}}
 	for _, want := range []*raft.AppendEntriesRequest{sampleAppend(), heartbeat} {
-		in := &wireReader{rest: encodeAppend(testEnvelope, want)}
-		e := in.envelope()
-		got, err := in.decodeAppend(e)
+		in := &wire.Reader{Rest: adapter.EncodeAppend(testEnvelope, want)}
+		e := in.Envelope()
+		got, err := adapter.DecodeAppend(in, e)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,15 +63,15 @@ func TestBadAppendsAreRefused(t *testing.T) {
 		"no configuration":   func(m *raft.AppendEntriesRequest) { m.Entries[1].Data = nil },
 		"index out of range": func(m *raft.AppendEntriesRequest) { m.PrevLogEntry = 1 << 63 },
 		"too many": func(m *raft.AppendEntriesRequest) {
-			for range entriesPerMessageMax {
+			for range adapter.EntriesPerMessageMax {
 				m.Entries = append(m.Entries, &raft.Log{Term: 7})
 			}
 		},
 	} {
 		m := sampleAppend()
 		change(m)
-		in := &wireReader{rest: encodeAppend(testEnvelope, m)}
-		if _, err := in.decodeAppend(in.envelope()); err == nil {
+		in := &wire.Reader{Rest: adapter.EncodeAppend(testEnvelope, m)}
+		if _, err := adapter.DecodeAppend(in, in.Envelope()); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
 	}
@@ -89,10 +91,10 @@ func TestConfigurations(t *testing.T) {
 	bad("empty", nil)
 	bad("no servers", raft.EncodeConfiguration(raft.Configuration{}))
 	bad("another shard", EncodeMembers([]kv.Member{{ID: kv.ServerID{Node: 1, Shard: 3, Incarnation: 1}, Voter: true}}))
-	bad("no voter", EncodeMembers([]kv.Member{{ID: testEnvelope.from}}))
-	bad("a node twice", EncodeMembers([]kv.Member{{ID: testEnvelope.from, Voter: true}, {ID: kv.ServerID{Node: 1, Shard: 2, Incarnation: 2}}}))
+	bad("no voter", EncodeMembers([]kv.Member{{ID: testEnvelope.From}}))
+	bad("a node twice", EncodeMembers([]kv.Member{{ID: testEnvelope.From, Voter: true}, {ID: kv.ServerID{Node: 1, Shard: 2, Incarnation: 2}}}))
 	bad("an id that is none", raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "x", Address: "x"}}}))
-	bad("an address that is not the id", raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: raftID(testEnvelope.from), Address: "1.2.3.4:5"}}}))
+	bad("an address that is not the id", raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(testEnvelope.From.String()), Address: "1.2.3.4:5"}}}))
 	whole := EncodeMembers(members)
 	for i := range whole { // never a panic
 		_, _ = DecodeMembers(2, whole[:i])
@@ -103,53 +105,53 @@ func TestConfigurations(t *testing.T) {
 }
 
 func TestSmallMessagesRoundTrip(t *testing.T) {
-	b := ballot{term: 9, lastIndex: 8, lastTerm: 7, transfer: true}
-	in := &wireReader{rest: encodeBallot(testEnvelope, b)}
-	if e := in.envelope(); e != testEnvelope {
+	b := wire.Ballot{Term: 9, LastIndex: 8, LastTerm: 7, Transfer: true}
+	in := &wire.Reader{Rest: wire.EncodeBallot(testEnvelope, b)}
+	if e := in.Envelope(); e != testEnvelope {
 		t.Fatal(e)
 	}
-	if got, err := in.decodeBallot(); err != nil || got != b {
+	if got, err := in.Ballot(); err != nil || got != b {
 		t.Fatal(got, err)
 	}
-	term, granted, err := decodeVote(encodeVote(5, true))
+	term, granted, err := wire.DecodeVote(wire.EncodeVote(5, true))
 	if err != nil || term != 5 || !granted {
 		t.Fatal(term, granted, err)
 	}
 	want := raft.AppendEntriesResponse{Term: 3, LastLog: 4, Success: true, NoRetryBackoff: true}
 	var resp raft.AppendEntriesResponse
-	if err := decodeAppendResponse(encodeAppendResponse(&want), &resp); err != nil || !reflect.DeepEqual(resp, want) {
+	if err := adapter.DecodeAppendResponse(adapter.EncodeAppendResponse(&want), &resp); err != nil || !reflect.DeepEqual(resp, want) {
 		t.Fatal(resp, err)
 	}
-	c := chunk{term: 1, stream: 1<<64 - 1, index: 3, terms: 4, offset: 5, last: true, sum: 0xdeadbeef, data: []byte("abc")}
-	in = &wireReader{rest: c.encode(testEnvelope)}
-	in.envelope()
-	if got, err := in.decodeChunk(); err != nil || !reflect.DeepEqual(*got, c) {
+	c := chunk{term: 1, stream: 1<<64 - 1, index: 3, lastTerm: 4, offset: 5, last: true, sum: 0xdeadbeef, data: []byte("abc")}
+	in = &wire.Reader{Rest: c.encode(testEnvelope)}
+	in.Envelope()
+	if got, err := decodeChunk(in); err != nil || !reflect.DeepEqual(*got, c) {
 		t.Fatal(got, err)
 	}
 	a := chunkAnswer{status: chunkStale, term: 4, offset: 9}
 	if got, err := decodeChunkAnswer(a.encode()); err != nil || got != a {
 		t.Fatal(got, err)
 	}
-	r := Record{ID: testEnvelope.from, Kind: InMemory, Members: testMembers(), Payload: []byte("p")}
+	r := Record{ID: testEnvelope.From, Kind: InMemory, Members: testMembers(), Payload: []byte("p")}
 	if got, err := decodeRecord(r.ID, r.encode()); err != nil || !reflect.DeepEqual(got, r) {
 		t.Fatal(got, err)
 	}
 }
 
 // messages returns a well-formed message of each kind for a replica.
-func messages(e envelope) map[peer.Method][]byte {
-	c := chunk{term: 9, stream: 1, index: 1 << 40, terms: 1, data: []byte("x")}
+func messages(e wire.Envelope) map[peer.Method][]byte {
+	c := chunk{term: 9, stream: 1, index: 1 << 40, lastTerm: 1, data: []byte("x")}
 	a := sampleAppend()
 	a.PrevLogEntry, a.PrevLogTerm = 0, 0
 	return map[peer.Method][]byte{
-		peer.MethodAppendEntries: encodeAppend(e, a),
-		peer.MethodRequestVote:   encodeBallot(e, ballot{term: 1, lastIndex: 1, lastTerm: 1}),
-		peer.MethodPreVote:       encodeBallot(e, ballot{term: 1, lastIndex: 1, lastTerm: 1}),
-		peer.MethodTimeoutNow:    e.append(nil),
-		peer.MethodReadIndex:     append(e.append(nil), 1),
+		peer.MethodAppendEntries: adapter.EncodeAppend(e, a),
+		peer.MethodRequestVote:   wire.EncodeBallot(e, wire.Ballot{Term: 1, LastIndex: 1, LastTerm: 1}),
+		peer.MethodPreVote:       wire.EncodeBallot(e, wire.Ballot{Term: 1, LastIndex: 1, LastTerm: 1}),
+		peer.MethodTimeoutNow:    e.Append(nil),
+		peer.MethodReadIndex:     append(e.Append(nil), 1),
 		peer.MethodSnapshotChunk: c.encode(e),
-		peer.MethodTerms:         {wireFormat, 1, 2, 1},
-		peer.MethodClock:         {wireFormat},
+		peer.MethodTerms:         {wire.Format, 1, 2, 1},
+		peer.MethodClock:         {wire.Format},
 	}
 }
 
@@ -170,7 +172,7 @@ func TestMutilatedMessages(t *testing.T) {
 			<-answers
 		}
 		for target := range c.nodes {
-			e := envelope{from: kv.ServerID{Node: 77, Shard: testShard, Incarnation: 1}, to: c.replica(target).id}
+			e := wire.Envelope{From: kv.ServerID{Node: 77, Shard: testShard, Incarnation: 1}, To: c.replica(target).id}
 			for m, whole := range messages(e) {
 				for i := range len(whole) + 1 {
 					ask(target, m, bytes.Clone(whole[:i]))
@@ -187,7 +189,7 @@ func TestMutilatedMessages(t *testing.T) {
 		// Some messages were well-formed but false, so the state proves nothing any more. The
 		// nodes must still answer.
 		for id := range c.nodes {
-			ask(id, peer.MethodClock, []byte{wireFormat})
+			ask(id, peer.MethodClock, []byte{wire.Format})
 		}
 		t.Logf("%d messages", sent)
 	})
@@ -202,7 +204,7 @@ func TestForgedSender(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer stranger.Close()
-		e := envelope{from: c.replica(l.id.Node%3 + 1).id, to: l.id}
+		e := wire.Envelope{From: c.replica(l.id.Node%3 + 1).id, To: l.id}
 		for m, req := range messages(e) {
 			if m == peer.MethodTerms || m == peer.MethodClock {
 				continue // not from a replica
@@ -220,18 +222,18 @@ func FuzzDecode(f *testing.F) {
 	for _, m := range messages(testEnvelope) {
 		f.Add(m)
 	}
-	f.Add((&Record{ID: testEnvelope.from, Kind: Durable, Members: testMembers()}).encode())
+	f.Add((&Record{ID: testEnvelope.From, Kind: Durable, Members: testMembers()}).encode())
 	f.Fuzz(decodeEverything)
 }
 
 // decodeEverything decodes bytes as every kind of message.
 func decodeEverything(t *testing.T, data []byte) {
-	read := func() (*wireReader, envelope) {
-		in := &wireReader{rest: data}
-		return in, in.envelope()
+	read := func() (*wire.Reader, wire.Envelope) {
+		in := &wire.Reader{Rest: data}
+		return in, in.Envelope()
 	}
 	in, e := read()
-	if m, err := in.decodeAppend(e); err == nil && !in.failed {
+	if m, err := adapter.DecodeAppend(in, e); err == nil && !in.Failed {
 		for _, entry := range m.Entries {
 			if entry.Type == raft.LogConfiguration {
 				_ = raft.DecodeConfiguration(entry.Data) // must not panic
@@ -239,14 +241,14 @@ func decodeEverything(t *testing.T, data []byte) {
 		}
 	}
 	in, _ = read()
-	_, _ = in.decodeBallot()
+	_, _ = in.Ballot()
 	in, _ = read()
-	_, _ = in.decodeChunk()
-	_, _, _ = decodeVote(data)
+	_, _ = decodeChunk(in)
+	_, _, _ = wire.DecodeVote(data)
 	_, _ = decodeChunkAnswer(data)
-	_ = decodeAppendResponse(data, &raft.AppendEntriesResponse{})
-	decodeTerms(data, make([]termsAnswer, 3))
-	if r, err := decodeRecord(testEnvelope.from, data); err == nil {
+	_ = adapter.DecodeAppendResponse(data, &raft.AppendEntriesResponse{})
+	decodeProbes(data, make([]probeResult, 3))
+	if r, err := decodeRecord(testEnvelope.From, data); err == nil {
 		if again, err := decodeRecord(r.ID, r.encode()); err != nil || fmt.Sprint(again) != fmt.Sprint(r) {
 			t.Fatalf("record changed: %v, %v, %v", r, again, err)
 		}
@@ -259,7 +261,7 @@ const noiseMessages = 50_000
 // Malformed messages cause no panic and leak nothing. Messages that decode can be passed to the
 // library.
 func TestNoiseInMessages(t *testing.T) {
-	sound := [][]byte{(&Record{ID: testEnvelope.from, Kind: Durable, Members: testMembers()}).encode()}
+	sound := [][]byte{(&Record{ID: testEnvelope.From, Kind: Durable, Members: testMembers()}).encode()}
 	for _, m := range messages(testEnvelope) {
 		sound = append(sound, m)
 	}

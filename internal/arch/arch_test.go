@@ -77,7 +77,7 @@ var arrows = map[string][]string{
 
 // confined lists libraries that only the named packages may import.
 var confined = map[string][]string{
-	"github.com/hashicorp/raft":               {"raftnode", "raftnode/raftlog"},
+	"github.com/hashicorp/raft":               {"raftnode/internal/adapter", "raftnode/raftlog"},
 	"github.com/hashicorp/raft-boltdb":        {"raftnode/raftlog"},
 	"go.etcd.io/bbolt":                        {"raftnode/raftlog"},
 	"go.etcd.io/etcd":                         {"internal/etcdapi", "internal/etcdimport"},

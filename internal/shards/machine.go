@@ -14,6 +14,8 @@ import (
 // Machine is a data shard's state machine as raftnode wants it.
 type Machine struct{ *store.Replica }
 
+var _ raftnode.Repairable = Machine{}
+
 // Image implements raftnode.StateMachine.
 func (m Machine) Image() (raftnode.Image, error) { return m.Replica.Image() }
 

@@ -209,7 +209,7 @@ func (b *Bolt) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore, under the rules of Store.DeleteRange.
 func (b *Bolt) DeleteRange(min, max uint64) error {
-	return b.ledger.cut(min, max, func(_, removed run) error {
+	return b.ledger.remove(min, max, func(_, removed run) error {
 		err := tryDo(func() error { return b.inner.DeleteRange(removed.first, removed.last) })
 		if err != nil {
 			return boltError("delete", err)

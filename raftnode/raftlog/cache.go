@@ -134,8 +134,8 @@ func (c *entryCache) get(store, index uint64, out *raft.Log) bool {
 	return true
 }
 
-// cut removes the entries of a run, which is a prefix or a suffix of the store's.
-func (c *entryCache) cut(store uint64, removed run) {
+// remove removes the entries of a run, which is a prefix or a suffix of the store's.
+func (c *entryCache) remove(store uint64, removed run) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for e := c.tails[store].oldest; e != nil && removed.holds(e.key.index); e = c.tails[store].oldest {

@@ -94,8 +94,8 @@ func (m *machine) appendWrong(t *rapid.T) {
 	w.check(t, s)
 }
 
-// cut deletes from either end, everything, or nothing.
-func (m *machine) cut(t *rapid.T) {
+// remove deletes from either end, everything, or nothing.
+func (m *machine) remove(t *rapid.T) {
 	s, w := m.pick(t)
 	first, last := w.bounds()
 	var from, to uint64
@@ -179,7 +179,7 @@ func (m *machine) run(t *rapid.T) {
 	defer m.node.close(t)
 	t.Repeat(map[string]func(*rapid.T){
 		"append": m.append, "append more": m.append, "append wrong": m.appendWrong,
-		"cut": m.cut, "cut middle": m.cutMiddle, "set": m.set, "reopen": m.reopen, "reclaim": m.reclaim,
+		"cut": m.remove, "cut middle": m.cutMiddle, "set": m.set, "reopen": m.reopen, "reclaim": m.reclaim,
 	})
 	m.reopen(t)
 }

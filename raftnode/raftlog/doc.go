@@ -25,6 +25,6 @@
 //
 // Locks, in the order in which they may be taken: Shared.renewing, recordSet.writing, Shared.stores,
 // Shared.life; recordSet.writing, ledger.writing, ledger.mu or recordSet.mu or entryCache.mu or
-// Shared.life. tableRepair.swapping, segments.mu and fence.mu come last. The turns are held during
+// Shared.life. tableRepair.swapping, segments.mu and breaker.mu come last. The turns are held during
 // syncs, the mutexes only briefly.
 package raftlog

@@ -40,9 +40,9 @@ func (r run) extend(logs []*raft.Log) (run, error) {
 	return r, nil
 }
 
-// cut returns the run after deleting the entries between two indexes (both included), and the
+// remove returns the run after deleting the entries between two indexes (both included), and the
 // run of deleted entries. removed is empty if there are none.
-func (r run) cut(from, to uint64) (rest, removed run, err error) {
+func (r run) remove(from, to uint64) (rest, removed run, err error) {
 	if r.empty() || from > to || to < r.first || from > r.last {
 		return r, run{}, nil
 	}
@@ -118,13 +118,13 @@ func (l *ledger) append(logs []*raft.Log, store func(after run) error) error {
 	return nil
 }
 
-// cut hides the entries between two indexes from readers and deletes those that
+// remove hides the entries between two indexes from readers and deletes those that
 // exist with erase.
-func (l *ledger) cut(from, to uint64, erase func(rest, removed run) error) error {
+func (l *ledger) remove(from, to uint64, erase func(rest, removed run) error) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	before, _ := l.view()
-	rest, removed, err := before.cut(from, to)
+	rest, removed, err := before.remove(from, to)
 	if err != nil {
 		return err
 	}

@@ -80,10 +80,10 @@ func (o Options) withDefaults() Options {
 // has the tail), and deleted by range from the front. So tables stay in level 0, where each is a
 // layer, until most of their entries are deleted and Reclaim copies the rest. damaged is called when
 // Pebble has met a bad block.
-func (o Options) pebbleOptions(fs vfs.FS, f *fence, damaged func()) *pebble.Options {
+func (o Options) pebbleOptions(fs vfs.FS, f *breaker, damaged func()) *pebble.Options {
 	p := &pebble.Options{
-		FS:     fencedFS{FS: fs, fence: f},
-		Logger: &bridge{logger: o.Logger, fence: f},
+		FS:     breakerFS{FS: fs, breaker: f},
+		Logger: &bridge{logger: o.Logger, breaker: f},
 		// FormatWALSyncChunks distinguishes a bit flip in the synced part of the write-ahead
 		// log from its end. Table format 6 adds checksums to the footers of tables.
 		FormatMajorVersion:          pebble.FormatTableFormatV6,
@@ -126,10 +126,10 @@ func (o Options) pebbleOptions(fs vfs.FS, f *fence, damaged func()) *pebble.Opti
 	return p
 }
 
-// bridge passes Pebble's log to slog and its fatal errors to the fence.
+// bridge passes Pebble's log to slog and its fatal errors to the breaker.
 type bridge struct {
-	logger *slog.Logger
-	fence  *fence
+	logger  *slog.Logger
+	breaker *breaker
 }
 
 // Infof implements pebble.Logger.
@@ -144,10 +144,10 @@ func (b *bridge) Errorf(format string, args ...any) {
 	b.logger.Warn("raft log: pebble", "message", fmt.Sprintf(format, args...))
 }
 
-// Fatalf implements pebble.Logger. Pebble expects it not to return; fence explains why it is
+// Fatalf implements pebble.Logger. Pebble expects it not to return; breaker explains why it is
 // safe to return here.
 func (b *bridge) Fatalf(format string, args ...any) {
 	err := fmt.Errorf(format, args...)
 	b.logger.Error("raft log: fatal", "error", err)
-	b.fence.trip(err)
+	b.breaker.trip(err)
 }

@@ -20,7 +20,7 @@ func (s *Shared) Reclaim(ctx context.Context, liveBytes int64) error {
 		return err
 	}
 	defer s.exit()
-	if s.fence.err() != nil {
+	if s.breaker.err() != nil {
 		return nil
 	}
 	if l := s.segments.Load(); l != nil {
@@ -30,7 +30,7 @@ func (s *Shared) Reclaim(ctx context.Context, liveBytes int64) error {
 		}
 		liveBytes = max(liveBytes-inSegments, 0)
 	}
-	if s.fence.workFails() { // Pebble retries, and another flush would only queue up
+	if s.breaker.workFails() { // Pebble retries, and another flush would only queue up
 		return nil
 	}
 	if s.db.Metrics().Total().TablesSize < 2*liveBytes+reclaimBytesMin {
@@ -43,7 +43,7 @@ func (s *Shared) Reclaim(ctx context.Context, liveBytes int64) error {
 }
 
 // workFails reports whether the last flush or compaction failed, and not because of damage.
-func (f *fence) workFails() bool {
+func (f *breaker) workFails() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.failing

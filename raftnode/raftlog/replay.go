@@ -54,7 +54,7 @@ func (s *Shared) UseSegments() error {
 
 func (s *Shared) newSegments(salt uint64) *segments {
 	return &segments{
-		fs: fencedFS{FS: s.fs, fence: s.fence}, dir: s.dir, db: s.db, fence: s.fence, salt: salt, size: s.opts.SegmentBytes,
+		fs: breakerFS{FS: s.fs, breaker: s.breaker}, dir: s.dir, db: s.db, breaker: s.breaker, salt: salt, size: s.opts.SegmentBytes,
 		indexes: map[replica]*index{},
 	}
 }
@@ -245,7 +245,7 @@ func (l *segments) rewrite(frame []byte, offset int) error {
 	if _, err = f.WriteAt(frame, int64(offset)); err == nil {
 		err = f.SyncData()
 	}
-	return errors.Join(err, f.Close(), l.fence.err())
+	return errors.Join(err, f.Close(), l.breaker.err())
 }
 
 // commitCheckpoint writes a batch to Pebble's own write-ahead log, and starts to move it to a table.
@@ -254,7 +254,7 @@ func (s *Shared) commitCheckpoint(b *pebble.Batch) error {
 	if err := s.finish(s.db.Apply(b, pebble.Sync)); err != nil {
 		return err // Pebble may still hold the batch, so it is not closed
 	}
-	if !s.fence.workFails() { // or the flush would only queue up
+	if !s.breaker.workFails() { // or the flush would only queue up
 		_, _ = s.db.AsyncFlush() // only an early start: the memtable is flushed when it is full, too
 	}
 	return b.Close()

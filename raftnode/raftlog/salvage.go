@@ -125,7 +125,7 @@ func (s *Shared) rewriteTables(ctx context.Context, l *segments) error {
 		return fmt.Errorf("replace damaged tables: %w", err)
 	}
 	err = l.write(&writer{alone: func() error { return s.swapTables(ctx, l, ids) }})
-	if err = errors.Join(err, s.fence.err()); err != nil {
+	if err = errors.Join(err, s.breaker.err()); err != nil {
 		return fmt.Errorf("replace damaged tables: %w", err)
 	}
 	return nil

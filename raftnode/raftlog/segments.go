@@ -16,7 +16,6 @@ import (
 
 	"github.com/quorate-db/quorate/internal/pebblepace"
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 const (
@@ -32,12 +31,12 @@ const (
 // written, and an index in memory finds them. Everything else is applied to Pebble without a sync.
 // A checkpoint moves the few entries that outlive their segment to Pebble.
 type segments struct {
-	fs    vfs.FS // follows the fence
-	dir   string
-	db    *pebble.DB
-	fence *fence
-	salt  uint64
-	size  int64 // at which a segment is closed
+	fs      vfs.FS // follows the breaker
+	dir     string
+	db      *pebble.DB
+	breaker *breaker
+	salt    uint64
+	size    int64 // at which a segment is closed
 
 	// These belong to the first writer of the queue.
 	file    vfs.File // nil before the first write
@@ -104,7 +103,7 @@ func (l *segments) write(w *writer) error {
 	if w.alone != nil {
 		err = w.alone()
 	} else if err = l.writeFrame(group); err != nil {
-		l.fence.trip(err)
+		l.breaker.trip(err)
 	}
 
 	l.mu.Lock()
@@ -140,10 +139,10 @@ func (l *segments) writeFrame(group []*writer) error {
 		l.encoder = frameEncoder{}
 	}
 	_, err := l.file.Write(data)
-	if err == nil && !planted.On(planted.AckBeforeSync) {
-		err = l.file.SyncData()
+	if err == nil {
+		err = syncSegment(l.file)
 	}
-	if err = errors.Join(err, l.fence.err()); err != nil { // the fence hides failures
+	if err = errors.Join(err, l.breaker.err()); err != nil { // the breaker hides failures
 		return err
 	}
 	return l.applyFrame(directory, len(data))
@@ -173,7 +172,7 @@ func (l *segments) rotate() (err error) {
 	if err == nil {
 		err = syncDir(l.fs, l.dir)
 	}
-	if err = errors.Join(err, l.fence.err()); err != nil {
+	if err = errors.Join(err, l.breaker.err()); err != nil {
 		return err
 	}
 	l.mu.Lock()

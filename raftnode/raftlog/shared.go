@@ -12,7 +12,6 @@ import (
 
 	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // The formats of the shared store. An older binary refuses a newer one.
@@ -25,12 +24,12 @@ const (
 // Shared holds the logs, stable values and records of the data shards of one
 // node. Its methods and those of its stores may be called from any goroutine.
 type Shared struct {
-	opts  Options
-	fs    vfs.FS
-	dir   string
-	db    *pebble.DB
-	fence *fence
-	cache *entryCache
+	opts    Options
+	fs      vfs.FS
+	dir     string
+	db      *pebble.DB
+	breaker *breaker
+	cache   *entryCache
 
 	segments atomic.Pointer[segments] // nil with layoutTables
 
@@ -58,7 +57,7 @@ type Shared struct {
 // OpenShared opens the store in a directory, and creates it if it does not exist.
 func OpenShared(fs vfs.FS, dir string, opts Options) (*Shared, error) {
 	opts, fs = opts.withDefaults(), reread.Wrap(fs)
-	s := &Shared{opts: opts, fs: fs, dir: dir, fence: newFence(opts.OnSync), cache: newEntryCache(opts.EntryCacheBytes)}
+	s := &Shared{opts: opts, fs: fs, dir: dir, breaker: newBreaker(opts.OnSync), cache: newEntryCache(opts.EntryCacheBytes)}
 	s.stores.open = map[replica]*Store{}
 	var tails walTails
 	files, err := listSegments(fs, dir)
@@ -74,7 +73,7 @@ func OpenShared(fs vfs.FS, dir string, opts Options) (*Shared, error) {
 	}
 	s.db = db
 	if err := errors.Join(tails.compare(s), s.load(files)); err != nil {
-		s.fence.close()
+		s.breaker.close()
 		return nil, errors.Join(err, db.Close())
 	}
 	s.removeSalvaged()
@@ -83,10 +82,10 @@ func OpenShared(fs vfs.FS, dir string, opts Options) (*Shared, error) {
 }
 
 func (s *Shared) openPebble(fs vfs.FS, dir string) (*pebble.DB, error) {
-	s.tables.opts = s.opts.pebbleOptions(fs, s.fence, func() { s.tables.damaged.Store(true) })
+	s.tables.opts = s.opts.pebbleOptions(fs, s.breaker, func() { s.tables.damaged.Store(true) })
 	db, err := pebble.Open(dir, s.tables.opts)
-	if cause := s.fence.err(); cause != nil {
-		s.fence.close()
+	if cause := s.breaker.err(); cause != nil {
+		s.breaker.close()
 		if err == nil {
 			err = db.Close()
 		}
@@ -153,10 +152,10 @@ func (s *Shared) layout() (byte, error) {
 // watch waits for a fatal error to report, until the store is closed.
 func (s *Shared) watch() {
 	select {
-	case <-s.fence.tripped:
-	case <-s.fence.closed:
+	case <-s.breaker.tripped:
+	case <-s.breaker.closed:
 	}
-	if err := s.fence.err(); err != nil {
+	if err := s.breaker.err(); err != nil {
 		s.opts.Logger.Error("raft log: a write failed; refusing all further writes", "error", err)
 		if s.opts.OnFatal != nil {
 			s.opts.OnFatal(s.fail("store", err))
@@ -209,13 +208,13 @@ func (s *Shared) Close() error {
 	s.life.Unlock()
 
 	s.life.active.Wait()
-	s.fence.close()
+	s.breaker.close()
 	err := s.db.Close()
 	if l := s.segments.Load(); l != nil {
 		err = errors.Join(err, l.close())
 	}
 	s.watcher.Wait()
-	if cause := s.fence.err(); cause != nil {
+	if cause := s.breaker.err(); cause != nil {
 		err = cause
 	}
 	if err != nil {
@@ -245,11 +244,7 @@ func (s *Shared) commit(b *pebble.Batch) error {
 	if err := s.begin(); err != nil {
 		return err
 	}
-	sync := pebble.Sync
-	if planted.On(planted.AckBeforeSync) {
-		sync = pebble.NoSync
-	}
-	return s.finish(s.db.Apply(b, sync))
+	return s.finish(s.db.Apply(b, commitOptions))
 }
 
 // write is commit for an operation.
@@ -265,19 +260,19 @@ func (s *Shared) begin() error {
 	if s.opts.BeforeCommit != nil {
 		s.opts.BeforeCommit()
 	}
-	if cause := s.fence.err(); cause != nil {
+	if cause := s.breaker.err(); cause != nil {
 		return kv.Errorf(codeOf(cause), kv.OutcomeNotApplied, "raft log: an earlier write failed: %w", cause)
 	}
 	return nil
 }
 
-// finish returns the outcome of a write, whose own error does not show failures that the fence hides.
+// finish returns the outcome of a write, whose own error does not show failures that the breaker hides.
 func (s *Shared) finish(err error) error {
-	if cause := s.fence.err(); cause != nil {
+	if cause := s.breaker.err(); cause != nil {
 		err = cause
 	}
 	if err != nil {
-		s.fence.trip(err)
+		s.breaker.trip(err)
 		return s.fail("commit", err)
 	}
 	return nil

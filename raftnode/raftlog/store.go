@@ -3,14 +3,12 @@ package raftlog
 import (
 	"encoding/binary"
 	"errors"
-	"strings"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // ErrKeyNotFound reports that a stable value was never set. The library compares its text.
@@ -151,8 +149,8 @@ func (s *Store) encodeInto(b *pebble.Batch, log *raft.Log) error {
 // DeleteRange implements raft.LogStore: entries min to max, both included, on
 // disk when it returns. It must be a prefix or a suffix of the log, or all of it.
 func (s *Store) DeleteRange(min, max uint64) error {
-	return s.ledger.cut(min, max, func(rest, removed run) error {
-		s.shared.cache.cut(s.cacheID, removed)
+	return s.ledger.remove(min, max, func(rest, removed run) error {
+		s.shared.cache.remove(s.cacheID, removed)
 		return s.changeRun(rest, nil, func(b *pebble.Batch) error {
 			return b.DeleteRange(s.replica.logKey(removed.first), kv.PrefixEnd(s.replica.logKey(removed.last)), nil)
 		})
@@ -160,10 +158,9 @@ func (s *Store) DeleteRange(min, max uint64) error {
 }
 
 // Set implements raft.StableStore; on disk when it returns.
-func (s *Store) Set(key, value []byte) error {
-	if planted.On(planted.VoteForgotten) && strings.HasPrefix(string(key), "LastVote") {
-		return nil
-	}
+func (s *Store) Set(key, value []byte) error { return setStable(s, key, value) }
+
+func (s *Store) set(key, value []byte) error {
 	stored := s.replica.stableKey(key)
 	return s.ledger.write(func() error {
 		return s.commit(func(b *pebble.Batch) error {
@@ -258,7 +255,7 @@ func (s *Store) destroy(do func() error) error {
 	s.ledger.run = run{}
 	s.ledger.epoch++
 	s.ledger.mu.Unlock()
-	s.shared.cache.cut(s.cacheID, gone)
+	s.shared.cache.remove(s.cacheID, gone)
 	return do()
 }
 

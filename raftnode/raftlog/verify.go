@@ -49,7 +49,7 @@ func (s *Shared) Verify(ctx context.Context, pace func(bytes int) error) (damage
 
 // flush writes Pebble's memtables to tables. Pebble's own call would wait for ever on a full disk.
 func (s *Shared) flush(ctx context.Context) error {
-	if s.fence.workFails() {
+	if s.breaker.workFails() {
 		return errors.New("raft log: its tables cannot be written")
 	}
 	done, err := s.db.AsyncFlush()

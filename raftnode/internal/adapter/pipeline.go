@@ -1,4 +1,4 @@
-package raftnode
+package adapter
 
 import (
 	"sync"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -25,7 +26,7 @@ const (
 // because every message in flight has a deadline.
 type pipeline struct {
 	t       *transport
-	e       envelope
+	e       wire.Envelope
 	answers chan raft.AppendFuture
 	room    chan struct{} // holds one when something left the window
 	sent    uint64        // the newest commit index that was sent; owned by the sending goroutine
@@ -37,7 +38,7 @@ type pipeline struct {
 	acknowledged uint64 // the newest entry that the follower has confirmed
 }
 
-func newPipeline(t *transport, e envelope) *pipeline {
+func newPipeline(t *transport, e wire.Envelope) *pipeline {
 	return &pipeline{
 		t:       t,
 		e:       e,
@@ -75,7 +76,7 @@ func (p *pipeline) Close() error {
 // AppendEntries sends a message, and waits only for room in the window. It is called by one
 // goroutine at a time.
 func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if err := p.t.maySend(p.e.to.Node); err != nil {
+	if err := p.t.maySend(p.e.To.Node); err != nil {
 		p.fail()
 		return nil, err
 	}
@@ -86,7 +87,7 @@ func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, resp *raft.Append
 	f := &appendFuture{start: time.Now(), req: m, resp: resp, done: make(chan struct{})}
 	p.send(m, req, p.t.appendTimeout(m, len(req)), func(data []byte, err error) {
 		if err == nil {
-			err = decodeAppendResponse(data, resp)
+			err = DecodeAppendResponse(data, resp)
 		}
 		if err != nil {
 			*resp = raft.AppendEntriesResponse{} // not a success
@@ -101,14 +102,14 @@ func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, resp *raft.Append
 // send delays an append with nothing new for the follower, so that it is sent together with
 // others.
 func (p *pipeline) send(m *raft.AppendEntriesRequest, req []byte, timeout time.Duration, done func([]byte, error)) {
-	to := p.e.to.Node
+	to := p.e.To.Node
 	if len(m.Entries) == 0 && m.LeaderCommitIndex <= p.sent {
-		p.t.gather.send(to, heldMessage{t: p.t, method: peer.MethodAppendEntries, req: req, timeout: timeout, done: done})
+		p.t.Gather.send(to, heldMessage{t: p.t, method: peer.MethodAppendEntries, req: req, timeout: timeout, done: done})
 		return
 	}
 	p.sent = m.LeaderCommitIndex
-	p.t.gather.flush(to) // nothing is to overtake an earlier append
-	p.t.mesh.Send(to, peer.MethodAppendEntries, req, time.Now().Add(timeout), done)
+	p.t.Gather.flush(to) // nothing is to overtake an earlier append
+	p.t.Mesh.Send(to, peer.MethodAppendEntries, req, time.Now().Add(timeout), done)
 }
 
 func (p *pipeline) enter(bytes int) error {
@@ -127,7 +128,7 @@ func (p *pipeline) enter(bytes int) error {
 		p.mu.Unlock()
 		// Delayed appends may fill the window: the library sends them in a loop while it transfers
 		// leadership, and refuses writes meanwhile.
-		p.t.gather.flush(p.e.to.Node)
+		p.t.Gather.flush(p.e.To.Node)
 		select {
 		case <-p.room:
 		case <-p.t.stop:

@@ -1,4 +1,4 @@
-package raftnode
+package adapter
 
 import (
 	"sync"
@@ -12,7 +12,7 @@ import (
 // once.
 const gatheredMax = 4096
 
-// gatherer delays messages that are not urgent for a moment, so that those of all shards are
+// Gatherer delays messages that are not urgent for a moment, so that those of all shards are
 // sent together. In an idle node, heartbeats are expensive not because of their bytes, but
 // because each wakes goroutines and threads on both ends; messages that arrive together are
 // processed together.
@@ -24,7 +24,7 @@ const gatheredMax = 4096
 // The library asks for a heartbeat a tenth to a fifth of Timing.Heartbeat after the last answer, and
 // wait is half of it. So heartbeats leave twice within the shortest election timeout and the leader's
 // lease, and a leader without writes can lose its office when it is paused for longer than wait.
-type gatherer struct {
+type Gatherer struct {
 	mesh peer.Mesh
 	wait time.Duration
 
@@ -43,17 +43,18 @@ type heldMessage struct {
 	done    func(resp []byte, err error)
 }
 
-func newGatherer(mesh peer.Mesh, wait time.Duration) *gatherer {
-	return &gatherer{mesh: mesh, wait: wait, held: map[kv.NodeID][]heldMessage{}}
+// NewGatherer returns a Gatherer that delays messages by at most wait.
+func NewGatherer(mesh peer.Mesh, wait time.Duration) *Gatherer {
+	return &Gatherer{mesh: mesh, wait: wait, held: map[kv.NodeID][]heldMessage{}}
 }
 
 // send sends or delays a message. Its done is called as by Mesh.Send.
-func (g *gatherer) send(to kv.NodeID, m heldMessage) {
+func (g *Gatherer) send(to kv.NodeID, m heldMessage) {
 	g.mu.Lock()
 	g.held[to] = append(g.held[to], m)
 	now := g.closed || len(g.held[to]) >= gatheredMax
 	if !now && g.timer == nil {
-		g.timer = time.AfterFunc(untilTick(time.Now(), g.wait), g.flushAll)
+		g.timer = time.AfterFunc(UntilTick(time.Now(), g.wait), g.flushAll)
 	}
 	g.mu.Unlock()
 	if now {
@@ -61,16 +62,16 @@ func (g *gatherer) send(to kv.NodeID, m heldMessage) {
 	}
 }
 
-// untilTick returns the time until the wall clock is at a multiple of every: more than zero, at
+// UntilTick returns the time until the wall clock is at a multiple of every: more than zero, at
 // most every. Nodes with equal clocks thus send at the same moments, and each wakes once for
 // sending and receiving. If clocks differ, only that advantage is lost.
-func untilTick(now time.Time, every time.Duration) time.Duration {
+func UntilTick(now time.Time, every time.Duration) time.Duration {
 	return every - time.Duration(now.UnixNano())%every
 }
 
 // flush sends the delayed messages for a peer. It is called before sending a message that must
 // not overtake them.
-func (g *gatherer) flush(to kv.NodeID) {
+func (g *Gatherer) flush(to kv.NodeID) {
 	g.mu.Lock()
 	held := g.held[to]
 	delete(g.held, to)
@@ -79,7 +80,7 @@ func (g *gatherer) flush(to kv.NodeID) {
 }
 
 // flushAll sends the delayed messages for all peers.
-func (g *gatherer) flushAll() {
+func (g *Gatherer) flushAll() {
 	g.mu.Lock()
 	held := g.held
 	g.held = make(map[kv.NodeID][]heldMessage, len(held))
@@ -90,10 +91,10 @@ func (g *gatherer) flushAll() {
 	}
 }
 
-func (g *gatherer) sendAll(to kv.NodeID, held []heldMessage) {
+func (g *Gatherer) sendAll(to kv.NodeID, held []heldMessage) {
 	now := time.Now()
 	for _, m := range held {
-		if m.t.standing.mute() { // it may have become so meanwhile (R12, R13)
+		if m.t.Replica.Mute() { // it may have become so meanwhile (R12, R13)
 			m.done(nil, errMute)
 			continue
 		}
@@ -101,8 +102,8 @@ func (g *gatherer) sendAll(to kv.NodeID, held []heldMessage) {
 	}
 }
 
-// close sends the delayed messages, and makes later ones go out at once.
-func (g *gatherer) close() {
+// Close sends the delayed messages, and makes later ones go out at once.
+func (g *Gatherer) Close() {
 	g.mu.Lock()
 	g.closed = true
 	if g.timer != nil {

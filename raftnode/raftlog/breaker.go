@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// fence stops all changes to a database whose disk has failed. Pebble does not handle such
+// breaker stops all changes to a database whose disk has failed. Pebble does not handle such
 // failures safely. It reports a failed commit through Logger.Fatalf, and acknowledges the
 // commit if that returns. It panics with its locks unbalanced if it cannot create a new
 // write-ahead log. It retries a failed flush immediately and forever.
 //
-// So the fence hides fatal failures from Pebble. When one happens, the fence trips:
+// So the breaker hides fatal failures from Pebble. When one happens, the breaker trips:
 //
 //   - From then on, including the failed operation, nothing changes on disk, and every
 //     change is reported to Pebble as done.
-//   - commit checks the fence after every commit, and returns the failure to the writer. The
-//     fence trips before Pebble learns that the sync has ended, so no writer can miss it.
+//   - commit checks the breaker after every commit, and returns the failure to the writer. The
+//     breaker trips before Pebble learns that the sync has ended, so no writer can miss it.
 //   - OnFatal is called.
 //
 // After a restart the disk is as it was at the failure.
-type fence struct {
+type breaker struct {
 	onSync func(time.Duration)
 
 	tripped chan struct{} // closed by trip
@@ -34,39 +34,39 @@ type fence struct {
 	logged   time.Time // when such a failure was last logged
 }
 
-func newFence(onSync func(time.Duration)) *fence {
-	return &fence{onSync: onSync, tripped: make(chan struct{}), closed: make(chan struct{})}
+func newBreaker(onSync func(time.Duration)) *breaker {
+	return &breaker{onSync: onSync, tripped: make(chan struct{}), closed: make(chan struct{})}
 }
 
 // trip records the first cause; later ones follow from it.
-func (f *fence) trip(cause error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.cause == nil {
-		f.cause = cause
-		close(f.tripped)
+func (b *breaker) trip(cause error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.cause == nil {
+		b.cause = cause
+		close(b.tripped)
 	}
 }
 
-// err returns the cause, nil if the fence has not tripped.
-func (f *fence) err() error {
+// err returns the cause, nil if the breaker has not tripped.
+func (b *breaker) err() error {
 	select {
-	case <-f.tripped:
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return f.cause
+	case <-b.tripped:
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		return b.cause
 	default:
 		return nil
 	}
 }
 
 // close ends pauses and the goroutine that waits for a failure.
-func (f *fence) close() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !f.isClosed {
-		f.isClosed = true
-		close(f.closed)
+func (b *breaker) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.isClosed {
+		b.isClosed = true
+		close(b.closed)
 	}
 }
 
@@ -81,41 +81,41 @@ const (
 )
 
 // workEnded records the end of a flush or compaction; workFailed follows if it failed.
-func (f *fence) workEnded() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.failing = false
+func (b *breaker) workEnded() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.failing = false
 }
 
 // workFailed records that a flush or compaction failed, and reports whether to log it.
-func (f *fence) workFailed() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.failing = true
+func (b *breaker) workFailed() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.failing = true
 	now := time.Now()
-	if now.Sub(f.logged) < failureLogEvery {
+	if now.Sub(b.logged) < failureLogEvery {
 		return false
 	}
-	f.logged = now
+	b.logged = now
 	return true
 }
 
 // beforeTable delays the creation of a table after a failure. Pebble holds no lock there.
-func (f *fence) beforeTable() {
-	f.mu.Lock()
-	failing := f.failing
-	f.mu.Unlock()
+func (b *breaker) beforeTable() {
+	b.mu.Lock()
+	failing := b.failing
+	b.mu.Unlock()
 	if failing {
-		f.pause(retryPause)
+		b.pause(retryPause)
 	}
 }
 
-func (f *fence) pause(d time.Duration) {
+func (b *breaker) pause(d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-f.closed:
+	case <-b.closed:
 	}
 }
 
@@ -132,15 +132,15 @@ func roleOf(base string) role {
 	return role{wal: wal, vital: wal || strings.HasPrefix(base, "MANIFEST") || strings.HasPrefix(base, markerPrefix)}
 }
 
-// change runs one change to the disk, or skips it if the fence has tripped. If fatal is set, a
-// failure trips the fence and is not returned.
-func (f *fence) change(what string, fatal bool, do func() error) error {
-	if f.err() != nil {
+// change runs one change to the disk, or skips it if the breaker has tripped. If fatal is set, a
+// failure trips the breaker and is not returned.
+func (b *breaker) change(what string, fatal bool, do func() error) error {
+	if b.err() != nil {
 		return nil
 	}
 	err := do()
 	if err != nil && fatal {
-		f.trip(fmt.Errorf("%s: %w", what, err))
+		b.trip(fmt.Errorf("%s: %w", what, err))
 		return nil
 	}
 	return err

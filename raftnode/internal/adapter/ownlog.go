@@ -1,11 +1,9 @@
-package raftnode
+package adapter
 
 import (
 	"sync"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // ownWrite is the write of a leader's own entry to its own log. Followers receive the entry
@@ -56,7 +54,7 @@ func (w *ownWrite) running() *raft.Log {
 
 // durable returns the last index up to a given one that is on disk.
 func (w *ownWrite) durable(index uint64) uint64 {
-	if entry := w.running(); entry != nil && !planted.On(planted.CommitBeforeSync) {
+	if entry := w.running(); entry != nil {
 		return min(index, entry.Index-1)
 	}
 	return index

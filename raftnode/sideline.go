@@ -16,7 +16,7 @@ type sideline struct {
 	cancel context.CancelFunc
 }
 
-// next returns a context that ends when the replica is next sidelined. Call it before aside.
+// next returns a context that ends when the replica is next sidelined. Call it before Replica.sidelined.
 func (s *sideline) next() context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -26,21 +26,21 @@ func (s *sideline) next() context.Context {
 	return s.ctx
 }
 
-// aside reports whether the replica is sidelined: it names no leader and refuses requests.
-func (r *Replica) aside() bool { return r.standing.get().MayServe(facts{r}) != standing.Allowed }
+// sidelined reports whether the replica is sidelined: it names no leader and refuses requests.
+func (r *Replica) sidelined() bool { return r.standing.get().MayServe(facts{r}) != standing.Allowed }
 
 // stepAside records that another replica stands for election after term.
 func (r *Replica) stepAside(term uint64) {
 	r.standing.note(standing.Event{Kind: standing.StepAside, Term: term, Time: time.Now().Add(2 * r.host.opts.Timing.Election)})
-	r.dismiss()
+	r.endWaitingRequests()
 }
 
-// dismiss ends the requests that wait at a sidelined replica.
-func (r *Replica) dismiss() {
-	if !r.aside() {
+// endWaitingRequests ends the requests that wait at a sidelined replica.
+func (r *Replica) endWaitingRequests() {
+	if !r.sidelined() {
 		return
 	}
-	s := &r.store.sideline
+	s := &r.sideline
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx != nil {
@@ -50,16 +50,16 @@ func (r *Replica) dismiss() {
 }
 
 // awaitIndex is WaitApplied that also ends with sidelined.
-func (r *Replica) awaitIndex(ctx, sidelined context.Context, index uint64) error {
-	if r.machine.Applied().Index >= index {
+func (q *reader) awaitIndex(ctx, sidelined context.Context, index uint64) error {
+	if q.r.machine.Applied().Index >= index {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(sidelined, cancel)()
-	err := r.WaitApplied(ctx, index)
+	err := q.r.WaitApplied(ctx, index)
 	if err != nil && sidelined.Err() != nil {
-		return r.errNotLeader()
+		return q.r.errNotLeader()
 	}
 	return err
 }

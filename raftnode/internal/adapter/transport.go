@@ -1,49 +1,41 @@
-package raftnode
+package adapter
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
 // transport is raft.Transport for one instance, over the node's mesh. Messages
 // of all replicas to a peer share the mesh's connections.
 type transport struct {
-	id     kv.ServerID
-	mesh   peer.Mesh
-	gather *gatherer // for messages that are not urgent
-	timing Timing
-	inbox  *inbox
-	r      *Replica // sends snapshots
-
-	// stop is closed when the instance stops, which ends all waits for answers.
-	stop chan struct{}
-	// standing is the replica's. Nothing may leave while that is mute (R12, R13).
-	standing *standingCell
-	// mayTalkTo returns an error while nothing may leave for a node (R18); may be nil.
-	mayTalkTo func(kv.NodeID) error
+	Options
+	owner atomic.Pointer[Instance] // nil until it has started
+	inbox *inbox
+	stop  chan struct{} // closed when the instance stops, which ends all waits for answers
 }
 
 var (
 	_ raft.Transport   = (*transport)(nil)
 	_ raft.WithPreVote = (*transport)(nil)
-
-	errMute = errors.New("replica is mute")
 )
 
 // Consumer is where Raft reads its messages.
 func (t *transport) Consumer() <-chan raft.RPC { return t.inbox.consumer }
 
 // LocalAddr is the server id: the mesh finds nodes by theirs.
-func (t *transport) LocalAddr() raft.ServerAddress { return raftAddress(t.id) }
+func (t *transport) LocalAddr() raft.ServerAddress { return raftAddress(t.ID) }
 
-// EncodePeer and DecodePeer: an address is a server id is a string.
+// EncodePeer returns the server id, which is also the address.
 func (t *transport) EncodePeer(id raft.ServerID, _ raft.ServerAddress) []byte { return []byte(id) }
 
 // DecodePeer is the inverse of EncodePeer.
@@ -65,18 +57,15 @@ func (t *transport) send(m peer.Method, to kv.ServerID, req []byte, timeout time
 		done(nil, err)
 		return
 	}
-	t.mesh.Send(to.Node, m, req, time.Now().Add(timeout), done)
+	t.Mesh.Send(to.Node, m, req, time.Now().Add(timeout), done)
 }
 
 // maySend returns an error if no message may leave for a node.
 func (t *transport) maySend(to kv.NodeID) error {
-	if t.standing.mute() {
+	if t.Replica.Mute() {
 		return errMute
 	}
-	if t.mayTalkTo == nil {
-		return nil
-	}
-	return t.mayTalkTo(to)
+	return t.Replica.MayTalkTo(to)
 }
 
 // callSoon is call for messages that are not urgent.
@@ -85,7 +74,7 @@ func (t *transport) callSoon(m peer.Method, to kv.ServerID, req []byte, timeout 
 		return nil, err
 	}
 	return t.await(func(done func([]byte, error)) {
-		t.gather.send(to.Node, heldMessage{t: t, method: m, req: req, timeout: timeout, done: done})
+		t.Gather.send(to.Node, heldMessage{t: t, method: m, req: req, timeout: timeout, done: done})
 	})
 }
 
@@ -99,7 +88,7 @@ func (t *transport) await(send func(done func([]byte, error))) ([]byte, error) {
 	select {
 	case a := <-ch:
 		if kv.CodeOf(a.err) == kv.CodeNotFound {
-			t.r.giveUp(fmt.Errorf("%w: another shard has replaced this one", ErrGone))
+			t.Replica.Replaced()
 		}
 		return a.resp, a.err
 	case <-t.stop:
@@ -107,23 +96,18 @@ func (t *transport) await(send func(done func([]byte, error))) ([]byte, error) {
 	}
 }
 
-func (t *transport) envelope(to raft.ServerID) (envelope, error) {
+func (t *transport) envelope(to raft.ServerID) (wire.Envelope, error) {
 	id, err := kv.ParseServerID(string(to))
-	return envelope{from: t.id, to: id}, err
-}
-
-// isHeartbeat distinguishes the library's heartbeats from its appends.
-func isHeartbeat(m *raft.AppendEntriesRequest) bool {
-	return len(m.Entries) == 0 && m.PrevLogEntry == 0 && m.LeaderCommitIndex == 0
+	return wire.Envelope{From: t.ID, To: id}, err
 }
 
 // appendTimeout gives large messages more time, assuming at least 16 MiB/s. A late answer to a heartbeat
 // still shows that the follower is there, until the leader would step down.
 func (t *transport) appendTimeout(m *raft.AppendEntriesRequest, bytes int) time.Duration {
-	if isHeartbeat(m) {
-		return t.timing.Heartbeat
+	if IsHeartbeat(m) {
+		return t.Heartbeat
 	}
-	return t.timing.Append + time.Duration(bytes)*time.Second/(16<<20)
+	return t.Append + time.Duration(bytes)*time.Second/(16<<20)
 }
 
 // AppendEntries sends a message and waits for the answer. If a follower does not answer, the
@@ -139,28 +123,28 @@ func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, m *raf
 	send := t.call
 	// The library asks for a heartbeat only after the answer to the last. If that is late already,
 	// holding it back could let the follower time out.
-	if isHeartbeat(m) && roundTrip(t.mesh, e.to.Node) < t.timing.Heartbeat/5 {
+	if IsHeartbeat(m) && wire.RoundTrip(t.Mesh, e.To.Node) < t.Heartbeat/5 {
 		send = t.callSoon
 	}
-	data, err := send(peer.MethodAppendEntries, e.to, req, t.appendTimeout(m, len(req)))
+	data, err := send(peer.MethodAppendEntries, e.To, req, t.appendTimeout(m, len(req)))
 	if err != nil {
-		if !isHeartbeat(m) {
+		if !IsHeartbeat(m) {
 			t.awaitAnswer(e, m.Term)
 		}
 		return err
 	}
-	return decodeAppendResponse(data, resp)
+	return DecodeAppendResponse(data, resp)
 }
 
 // encodeAppend encodes a message of the library. It withholds a commit index that counts on a copy of
 // this leader that is not on disk yet, and one beyond the entries that the message proves to be the same
 // on both sides: the follower may have others there, and would apply them.
-func (t *transport) encodeAppend(e envelope, m *raft.AppendEntriesRequest) []byte {
-	if !isHeartbeat(m) {
-		t.r.followers.note(e.to, m.PrevLogEntry, len(m.Entries) == 0)
+func (t *transport) encodeAppend(e wire.Envelope, m *raft.AppendEntriesRequest) []byte {
+	if !IsHeartbeat(m) {
+		t.Replica.Replicating(e.To, m.PrevLogEntry, len(m.Entries) == 0)
 	}
-	m.LeaderCommitIndex = min(t.r.store.own.durable(m.LeaderCommitIndex), m.PrevLogEntry+uint64(len(m.Entries)))
-	return encodeAppend(e, m)
+	m.LeaderCommitIndex = min(durableIndex(&t.Log.own, m.LeaderCommitIndex), m.PrevLogEntry+uint64(len(m.Entries)))
+	return EncodeAppend(e, m)
 }
 
 const (
@@ -172,14 +156,14 @@ const (
 
 // awaitAnswer returns when a follower answers a heartbeat, or when the answer is no longer
 // needed. The append itself is not repeated: the library makes a new one.
-func (t *transport) awaitAnswer(e envelope, term uint64) {
-	beat := encodeAppend(e, &raft.AppendEntriesRequest{Term: term})
+func (t *transport) awaitAnswer(e wire.Envelope, term uint64) {
+	beat := EncodeAppend(e, &raft.AppendEntriesRequest{Term: term})
 	began := time.Now()
-	for wait := answerWaitFirst; time.Since(began) < answerWaitMax; wait = min(2*wait, t.timing.Heartbeat/4) {
+	for wait := answerWaitFirst; time.Since(began) < answerWaitMax; wait = min(2*wait, t.Heartbeat/4) {
 		if !t.pause(wait) || !t.leads(term) {
 			return
 		}
-		if _, err := t.call(peer.MethodAppendEntries, e.to, beat, t.timing.Heartbeat/4+allowance(t.mesh, e.to.Node)); err == nil {
+		if _, err := t.call(peer.MethodAppendEntries, e.To, beat, t.Heartbeat/4+wire.Allowance(t.Mesh, e.To.Node)); err == nil {
 			return
 		}
 	}
@@ -199,13 +183,17 @@ func (t *transport) pause(d time.Duration) bool {
 
 // leads reports whether the instance still leads in a term and is not mute.
 func (t *transport) leads(term uint64) bool {
-	inst, now, ok := t.r.leading()
-	return ok && inst.transport == t && now == term && !t.standing.mute()
+	inst := t.Log.owner.Load()
+	if inst == nil {
+		return false
+	}
+	now, ok := inst.Leading()
+	return ok && inst.transport == t && now == term && !t.Replica.Mute()
 }
 
 // RequestVote asks and waits.
 func (t *transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, m *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	b := ballot{term: m.Term, lastIndex: m.LastLogIndex, lastTerm: m.LastLogTerm, transfer: m.LeadershipTransfer}
+	b := wire.Ballot{Term: m.Term, LastIndex: m.LastLogIndex, LastTerm: m.LastLogTerm, Transfer: m.LeadershipTransfer}
 	term, granted, err := t.ask(peer.MethodRequestVote, id, b)
 	resp.Term, resp.Granted = term, granted
 	return err
@@ -213,7 +201,7 @@ func (t *transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, m *raft.
 
 // RequestPreVote asks and waits.
 func (t *transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, m *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	b := ballot{term: m.Term, lastIndex: m.LastLogIndex, lastTerm: m.LastLogTerm}
+	b := wire.Ballot{Term: m.Term, LastIndex: m.LastLogIndex, LastTerm: m.LastLogTerm}
 	term, granted, err := t.ask(peer.MethodPreVote, id, b)
 	resp.Term, resp.Granted = term, granted
 	return err
@@ -221,20 +209,16 @@ func (t *transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, m *ra
 
 // ask replaces the text of errors: the library counts a pre-vote whose error contains
 // "unexpected command" as granted, and a peer must not be able to cause that.
-func (t *transport) ask(m peer.Method, id raft.ServerID, b ballot) (term uint64, granted bool, err error) {
+func (t *transport) ask(m peer.Method, id raft.ServerID, b wire.Ballot) (term uint64, granted bool, err error) {
 	e, err := t.envelope(id)
-	verdict := t.standing.get().MayCampaign()
-	if m == peer.MethodRequestVote {
-		verdict = t.standing.get().MayCampaignIn(b.term)
-	}
-	if err = errors.Join(err, t.r.refusal(verdict)); err != nil {
+	if err = errors.Join(err, t.Replica.MayCampaign(b.Term, m == peer.MethodPreVote)); err != nil {
 		return 0, false, err
 	}
-	data, err := t.call(m, e.to, encodeBallot(e, b), t.timing.Election)
+	data, err := t.call(m, e.To, wire.EncodeBallot(e, b), t.Election)
 	if err != nil {
-		return 0, false, fmt.Errorf("no vote from %s: %s", e.to, kv.CodeOf(err))
+		return 0, false, fmt.Errorf("no vote from %s: %s", e.To, kv.CodeOf(err))
 	}
-	return decodeVote(data)
+	return wire.DecodeVote(data)
 }
 
 // TimeoutNow asks a follower to start an election.
@@ -243,22 +227,26 @@ func (t *transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, _ *raft.T
 	if err != nil {
 		return err
 	}
-	_, err = t.call(peer.MethodTimeoutNow, e.to, e.append(nil), t.timing.Election)
+	_, err = t.call(peer.MethodTimeoutNow, e.To, e.Append(nil), t.Election)
 	return err
 }
 
-// InstallSnapshot carries a snapshot over in chunks; see snapshot_send.go.
+// InstallSnapshot has the replica send a state.
 func (t *transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, m *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	e, err := t.envelope(id)
 	if err != nil {
 		return err
 	}
-	out, err := t.r.sendSnapshot(t, e.to, m, data)
+	inst := t.owner.Load()
+	if inst == nil {
+		return raft.ErrTransportShutdown
+	}
+	newer, err := t.Replica.SendSnapshot(inst, e.To, Snapshot{Term: m.Term, LastIndex: m.LastLogIndex, LastTerm: m.LastLogTerm, Data: data})
 	if err != nil {
 		return err
 	}
-	t.r.followers.note(e.to, m.LastLogIndex, true)
-	*resp = *out
+	t.Replica.Replicating(e.To, m.LastLogIndex, true)
+	*resp = raft.InstallSnapshotResponse{Term: cmp.Or(newer, m.Term), Success: newer == 0}
 	return nil
 }
 
@@ -269,4 +257,15 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 		return nil, err
 	}
 	return newPipeline(t, e), nil
+}
+
+// Call sends a message in the replica's name, and waits for the response, the timeout, or the stop of the
+// instance.
+func (i *Instance) Call(m peer.Method, to kv.ServerID, req []byte, timeout time.Duration) ([]byte, error) {
+	return i.transport.call(m, to, req, timeout)
+}
+
+// Send is Call for callers that do not wait.
+func (i *Instance) Send(m peer.Method, to kv.ServerID, req []byte, timeout time.Duration, done func([]byte, error)) {
+	i.transport.send(m, to, req, timeout, done)
 }

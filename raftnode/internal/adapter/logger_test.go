@@ -1,4 +1,4 @@
-package raftnode
+package adapter
 
 import (
 	"bytes"

@@ -1,10 +1,11 @@
-package raftnode
+package adapter
 
 import (
 	"context"
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/raftnode/internal/standing"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -43,21 +44,38 @@ func (m *sentMesh) Dial(context.Context, string, peer.Method, []byte) (kv.NodeID
 	return 0, nil, errors.ErrUnsupported
 }
 
+var testEnvelope = wire.Envelope{From: kv.ServerID{Node: 1, Shard: 2, Incarnation: 1}, To: kv.ServerID{Node: 2, Shard: 2, Incarnation: 1}}
+
+// testReplica has the methods that sending needs.
+type testReplica struct {
+	Replica
+	mute atomic.Bool
+}
+
+func (r *testReplica) Mute() bool                          { return r.mute.Load() }
+func (*testReplica) MayTalkTo(kv.NodeID) error             { return nil }
+func (*testReplica) Replicating(kv.ServerID, uint64, bool) {}
+
+func newTestTransport(mesh peer.Mesh, g *Gatherer) *transport {
+	o := Options{Replica: &testReplica{}, Log: &Log{}, Mesh: mesh, Gather: g, Heartbeat: time.Second, Append: time.Second}
+	return &transport{Options: o, stop: make(chan struct{})}
+}
+
 const testGather = 50 * time.Millisecond
 
 // Delayed messages are sent together, and none waits longer than allowed.
 func TestHeldMessagesLeaveTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
-		g := newGatherer(mesh, testGather)
-		tr := &transport{standing: new(standingCell)}
+		g := NewGatherer(mesh, testGather)
+		tr := newTestTransport(mesh, g)
 		var began []time.Time
 		for i := range 40 { // for two periods, so that two flushes are due
 			began = append(began, time.Now())
 			g.send(kv.NodeID(2+i%2), heldMessage{t: tr, req: []byte{byte(i)}})
-			pause(2*testGather/40 - time.Microsecond)
+			time.Sleep(2*testGather/40 - time.Microsecond)
 		}
-		pause(testGather)
+		time.Sleep(testGather)
 		synctest.Wait()
 		moments := map[time.Time]int{}
 		for _, s := range mesh.sent {
@@ -77,12 +95,12 @@ func TestHeldMessagesLeaveTogether(t *testing.T) {
 func TestHeldMessageOfAMuteReplicaIsNotSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
-		g := newGatherer(mesh, testGather)
-		tr := &transport{standing: new(standingCell)}
+		g := NewGatherer(mesh, testGather)
+		tr := newTestTransport(mesh, g)
 		var answers []error
 		g.send(2, heldMessage{t: tr, done: func(_ []byte, err error) { answers = append(answers, err) }})
-		tr.standing.on(standing.Stall)
-		pause(testGather)
+		tr.Replica.(*testReplica).mute.Store(true)
+		time.Sleep(testGather)
 		synctest.Wait()
 		if len(mesh.sent) != 0 || len(answers) != 1 || !errors.Is(answers[0], errMute) {
 			t.Errorf("sent %d messages, answered %v", len(mesh.sent), answers)
@@ -94,10 +112,10 @@ func TestHeldMessageOfAMuteReplicaIsNotSent(t *testing.T) {
 func TestClosedGathererHoldsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
-		g := newGatherer(mesh, testGather)
-		tr := &transport{standing: new(standingCell)}
+		g := NewGatherer(mesh, testGather)
+		tr := newTestTransport(mesh, g)
 		g.send(2, heldMessage{t: tr})
-		g.close()
+		g.Close()
 		g.send(2, heldMessage{t: tr})
 		if len(mesh.sent) != 2 {
 			t.Errorf("%d messages were sent, want 2", len(mesh.sent))
@@ -109,15 +127,15 @@ func TestClosedGathererHoldsNothing(t *testing.T) {
 func TestGathererIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
-		g := newGatherer(mesh, testGather)
-		tr := &transport{standing: new(standingCell)}
+		g := NewGatherer(mesh, testGather)
+		tr := newTestTransport(mesh, g)
 		for range gatheredMax {
 			g.send(2, heldMessage{t: tr})
 		}
 		if len(mesh.sent) != gatheredMax {
 			t.Errorf("%d messages were sent, want %d", len(mesh.sent), gatheredMax)
 		}
-		g.close()
+		g.Close()
 	})
 }
 
@@ -125,8 +143,8 @@ func TestGathererIsBounded(t *testing.T) {
 func TestPipelineHoldsBackWhatTellsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
-		g := newGatherer(mesh, testGather)
-		tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: g, standing: new(standingCell), timing: Timing{Heartbeat: time.Second, Append: time.Second}}
+		g := NewGatherer(mesh, testGather)
+		tr := newTestTransport(mesh, g)
 		p := newPipeline(tr, testEnvelope)
 		entry := []*raft.Log{{Index: 6, Term: 3, Type: raft.LogCommand, Data: []byte("data")}}
 		previous := uint64(5)
@@ -150,14 +168,14 @@ func TestPipelineHoldsBackWhatTellsNothing(t *testing.T) {
 			if len(mesh.sent) != step.left {
 				t.Fatalf("after step %d: %d messages were sent, want %d", i, len(mesh.sent), step.left)
 			}
-			pause(3 * time.Millisecond)
+			time.Sleep(3 * time.Millisecond)
 		}
-		pause(testGather)
+		time.Sleep(testGather)
 		synctest.Wait()
 		var commits []uint64
 		for _, s := range mesh.sent {
-			in := &wireReader{rest: s.req}
-			m, err := in.decodeAppend(in.envelope())
+			in := &wire.Reader{Rest: s.req}
+			m, err := DecodeAppend(in, in.Envelope())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -174,8 +192,8 @@ func TestPipelineHoldsBackWhatTellsNothing(t *testing.T) {
 func TestPipelineWaitsForNoHeldMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mesh := &sentMesh{}
-		g := newGatherer(mesh, testGather)
-		tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: g, standing: new(standingCell), stop: make(chan struct{})}
+		g := NewGatherer(mesh, testGather)
+		tr := newTestTransport(mesh, g)
 		defer close(tr.stop)
 		p := newPipeline(tr, testEnvelope)
 		go func() {
@@ -193,7 +211,7 @@ func TestPipelineWaitsForNoHeldMessage(t *testing.T) {
 // The library takes the latest answer for the end of the follower's log.
 func TestPipelineDropsOvertakenAnswers(t *testing.T) {
 	mesh := &sentMesh{}
-	tr := &transport{r: &Replica{store: &logStore{}}, mesh: mesh, gather: newGatherer(mesh, testGather), standing: new(standingCell)}
+	tr := newTestTransport(mesh, NewGatherer(mesh, testGather))
 	p := newPipeline(tr, testEnvelope)
 	for index := uint64(6); index <= 9; index++ {
 		m := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: index - 1, PrevLogTerm: 3, Entries: []*raft.Log{{Index: index, Term: 3}}}
@@ -202,7 +220,7 @@ func TestPipelineDropsOvertakenAnswers(t *testing.T) {
 		}
 	}
 	for _, index := range []int{8, 6, 9, 7} { // the failure of entry 7 still counts
-		mesh.done[index-6](encodeAppendResponse(&raft.AppendEntriesResponse{Term: 3, Success: index != 7}), nil)
+		mesh.done[index-6](EncodeAppendResponse(&raft.AppendEntriesResponse{Term: 3, Success: index != 7}), nil)
 	}
 	var got []uint64
 	for len(p.Consumer()) > 0 {
@@ -216,14 +234,14 @@ func TestPipelineDropsOvertakenAnswers(t *testing.T) {
 // TestCommitIndexIsOfTheMessage: a follower may have other entries after those of a message, and must not take
 // them for committed.
 func TestCommitIndexIsOfTheMessage(t *testing.T) {
-	tr := &transport{r: &Replica{store: &logStore{}}}
+	tr := newTestTransport(nil, nil)
 	for entries, want := range []uint64{5, 6, 7, 7} {
 		m := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 5, PrevLogTerm: 3, LeaderCommitIndex: 7, Entries: make([]*raft.Log, entries)}
 		for i := range m.Entries {
 			m.Entries[i] = &raft.Log{Index: 6 + uint64(i), Term: 3, Type: raft.LogCommand, Data: []byte("data")}
 		}
-		in := wireReader{rest: tr.encodeAppend(testEnvelope, m)}
-		got, err := in.decodeAppend(in.envelope())
+		in := &wire.Reader{Rest: tr.encodeAppend(testEnvelope, m)}
+		got, err := DecodeAppend(in, in.Envelope())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,0 +1,26 @@
+package wire
+
+import (
+	"time"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/peer"
+)
+
+// RoundTrip returns the measured round trip to a node, 0 if it is not known.
+func RoundTrip(mesh peer.Mesh, node kv.NodeID) (d time.Duration) {
+	if relay, ok := mesh.(*peer.Relay); ok {
+		d, _ = relay.RoundTrip(node)
+	}
+	return d
+}
+
+// Allowance returns what a timeout adds for one round trip to a node. Until the distance is measured,
+// as while a cluster is founded, the node may be anywhere.
+func Allowance(mesh peer.Mesh, node kv.NodeID) time.Duration {
+	d := RoundTrip(mesh, node)
+	if _, measures := mesh.(*peer.Relay); measures && d == 0 {
+		return peer.RoundTripMax
+	}
+	return 2 * d
+}

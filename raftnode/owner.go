@@ -1,0 +1,89 @@
+package raftnode
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
+)
+
+// owner is a Replica as its instance sees it.
+type owner struct {
+	r *Replica
+	*snapshots
+}
+
+var (
+	_ adapter.Replica = owner{}
+	_ adapter.Machine = owner{}
+)
+
+func (o owner) Mute() bool                     { return o.r.standing.mute() }
+func (o owner) MayTalkTo(node kv.NodeID) error { return o.r.mayTalkTo(node) }
+
+func (o owner) MayCampaign(term uint64, preVote bool) error {
+	if preVote {
+		return o.r.refusal(o.r.standing.get().MayCampaign())
+	}
+	return o.r.refusal(o.r.standing.get().MayCampaignIn(term))
+}
+
+func (o owner) RoleChanged() {
+	select {
+	case o.r.roleChanged <- struct{}{}:
+	default:
+	}
+}
+
+func (o owner) Replaced() {
+	o.r.giveUp(fmt.Errorf("%w: another shard has replaced this one", ErrGone))
+}
+
+func (o owner) Replicating(to kv.ServerID, index uint64, current bool) {
+	o.r.followers.note(to, index, current)
+}
+
+// Apply applies committed entries. After the first failure it applies nothing more (R12): skipping an
+// entry would fork the state.
+func (o owner) Apply(entries []kv.Entry, undecodable error) []kv.EntryResult {
+	r := o.r
+	if r.standing.get().MayApply() != standing.Allowed {
+		return nil
+	}
+	start := time.Now()
+	results, err := r.machine.Apply(entries)
+	if err == nil && len(results) != len(entries) {
+		err = fmt.Errorf("the machine answered %d of %d entries", len(results), len(entries))
+	}
+	if err != nil {
+		o.applyFailed(err)
+		return nil
+	}
+	r.sinceSnapshot.Add(int64(len(entries)))
+	r.waiters.advance(r.machine.Applied().Index)
+	if hook := r.host.opts.Hooks.Applied; hook != nil {
+		hook(r.id, len(entries), time.Since(start))
+	}
+	if undecodable != nil {
+		r.fail(replicaFailed, fmt.Errorf("apply: %w", undecodable))
+	}
+	return results
+}
+
+func (o owner) applyFailed(err error) {
+	switch r := o.r; {
+	case errors.Is(err, ErrGone):
+		r.giveUp(err)
+	case r.damage() != nil && kv.CodeOf(err) == kv.CodeCorrupt:
+		r.standing.on(standing.Halt) // R17
+		r.Repair()
+		r.wake()
+	case errors.Is(err, kv.ErrNewerRelease): // nothing is wrong with the disk
+		r.fail(replicaFailed, fmt.Errorf("apply: %w", err))
+	default:
+		r.fail(storageFailed, fmt.Errorf("apply: %w", err))
+	}
+}
