@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate-db/quorate/internal/recovery"
 	"github.com/quorate-db/quorate/internal/server"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -74,7 +75,7 @@ Type yes to go on: `, node, cluster)
 }
 
 // tellRecovered prints what the new cluster has, and what may be missing.
-func tellRecovered(w io.Writer, got *server.Recovered, colours bool) error {
+func tellRecovered(w io.Writer, got *recovery.Result, colours bool) error {
 	t := table{heading: []string{"SHARD", "FROM", "TO", "KEYS", "MAY LACK"}}
 	empty, lacking := 0, 0
 	for _, s := range got.Shards {

@@ -5,6 +5,7 @@ package reread
 
 import (
 	"errors"
+	"io"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -130,3 +131,13 @@ func (f file) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 func (f file) Stat() (vfs.FileInfo, error) { return repeat(f.fs, f.File.Stat) }
+
+// ReadFile returns the content of a file.
+func ReadFile(fsys vfs.FS, path string) ([]byte, error) {
+	f, err := fsys.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(f)
+}

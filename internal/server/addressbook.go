@@ -8,6 +8,7 @@ import (
 	"maps"
 	"sync"
 
+	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/store/engine"
 )
@@ -28,7 +29,7 @@ type addressBook struct {
 
 func openAddressBook(fsys engine.FS, dir string, log *slog.Logger) (*addressBook, error) {
 	b := &addressBook{fs: fsys, path: fsys.PathJoin(dir, addressFile), log: log, peers: map[kv.NodeID]string{}}
-	data, err := readFile(fsys, b.path)
+	data, err := reread.ReadFile(fsys, b.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return b, nil
 	}

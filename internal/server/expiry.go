@@ -18,15 +18,15 @@ type certified interface {
 // automatically.
 func (p *process) watchCertificates(c certified) {
 	p.looks = append(p.looks, c.Look)
-	p.terms = append(p.terms, c.Validities)
+	p.certificates = append(p.certificates, c.Validities)
 }
 
 // validities returns the validity periods of the certificates in files that this node was
 // given.
 func (p *process) validities() []pki.Validity {
 	var all []pki.Validity
-	for _, terms := range p.terms {
-		all = append(all, terms()...)
+	for _, validities := range p.certificates {
+		all = append(all, validities()...)
 	}
 	return all
 }
@@ -58,9 +58,9 @@ var uses = map[pki.Use]struct {
 }
 
 // expiryProblems reports certificates that have expired or will soon.
-func expiryProblems(id kv.NodeID, name string, terms []pki.Validity, now time.Time) []kv.Problem {
+func expiryProblems(id kv.NodeID, name string, validities []pki.Validity, now time.Time) []kv.Problem {
 	var out []kv.Problem
-	for _, t := range terms {
+	for _, t := range validities {
 		if !t.EndsSoon(now) {
 			continue
 		}

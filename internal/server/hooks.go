@@ -103,7 +103,7 @@ func snapshot(n *Node, edge *httpd.Server) metrics.Snapshot {
 		Node:    metrics.NodeNames{ID: n.identity.Node(), Name: n.name(), Zone: n.config.Zone},
 		Store:   storeFigures(n),
 		Log:     logFigures(n),
-		Disk:    metrics.Disk(n.disk.usage()),
+		Disk:    metrics.Disk(n.meter.Read()),
 		DiskUse: n.diskUse(),
 		Peers:   peerFigures(n.relay().Port),
 		Checks:  n.Ready(ctx),

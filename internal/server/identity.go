@@ -6,11 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"sync"
 	"sync/atomic"
 
+	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/peer"
 	"github.com/quorate-db/quorate/store/engine"
@@ -58,7 +58,7 @@ type identityRecord struct {
 // openIdentity reads the identity in dir, or mints one if there is none.
 func openIdentity(fsys engine.FS, dir string) (*Identity, error) {
 	id := &Identity{fs: fsys, path: fsys.PathJoin(dir, identityFile)}
-	data, err := readFile(fsys, id.path)
+	data, err := reread.ReadFile(fsys, id.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return id, id.mint()
 	}
@@ -162,8 +162,8 @@ func (id *Identity) publish() {
 	id.level.Store(uint32(id.record.Level))
 }
 
-// moveTo replaces the cluster after a recovery.
-func (id *Identity) moveTo(cluster string) error {
+// MoveTo replaces the cluster after a recovery.
+func (id *Identity) MoveTo(cluster string) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	id.record.ClusterID = cluster
@@ -177,13 +177,4 @@ func (id *Identity) saveLocked() error {
 		return err
 	}
 	return engine.WriteFileSynced(id.fs, id.path, append(data, '\n'))
-}
-
-func readFile(fsys engine.FS, path string) ([]byte, error) {
-	f, err := fsys.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(f)
 }

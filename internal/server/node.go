@@ -7,9 +7,13 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/diskspace"
+	"github.com/quorate-db/quorate/internal/recovery"
 	"github.com/quorate-db/quorate/internal/reread"
+	"github.com/quorate-db/quorate/internal/selfcheck"
 	"github.com/quorate-db/quorate/internal/shards"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement"
@@ -22,7 +26,7 @@ import (
 	"github.com/quorate-db/quorate/store/engine"
 )
 
-// Mesh is a peer mesh with a life.
+// Mesh is a peer mesh that can be started and closed.
 type Mesh interface {
 	peer.Mesh
 	Start() error
@@ -76,10 +80,11 @@ type Node struct {
 	control  *placement.Control
 	router   *router.Router
 	shards   *shards.Set
-	care     *care
+	checks   *selfcheck.Monitor // nil in a recovery
 
-	started bool       // Open has succeeded
-	fatal   chan error // the first reason to end the process; one slot
+	started bool        // Open has succeeded
+	failed  atomic.Bool // die was called
+	fatal   chan error  // the first reason to end the process; one slot
 }
 
 // storage holds the stores in a node's data directory.
@@ -87,10 +92,10 @@ type storage struct {
 	raftLog *raftlog.Shared
 	logs    *raftnode.NodeLogs
 	db      *store.DB
-	disk    *diskUsage
+	reserve *diskspace.Reserve
+	disk    *diskspace.Keeper
+	meter   *diskspace.Meter
 }
-
-const lockFile = "LOCK"
 
 // Open starts a node. It does not wait until the node has joined a cluster (see Joined). On
 // error it leaves nothing running.
@@ -114,10 +119,10 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.openDataDir(); err != nil {
 		return err
 	}
-	if err := n.refuseHalfRecovered(); err != nil {
+	if err := recovery.RefuseUnfinished(n.world.FS, n.config.DataDir); err != nil {
 		return err
 	}
-	n.openCare()
+	n.openChecks()
 	if err := n.openStorage(); err != nil {
 		return err
 	}
@@ -127,7 +132,7 @@ func (n *Node) open(ctx context.Context) error {
 	}
 	n.mesh = peer.NewRelay(direct, n.memberIDs, n.log)
 	n.openSurveys()
-	if n.host, err = raftnode.Open(ctx, n.care.hostOptions(n.hostOptions())); err != nil {
+	if n.host, err = raftnode.Open(ctx, n.checks.HostOptions(n.hostOptions())); err != nil {
 		return fmt.Errorf("start replicas: %w", err)
 	}
 	if err := n.shards.Start(n.host, n.machine.State); err != nil {
@@ -137,7 +142,7 @@ func (n *Node) open(ctx context.Context) error {
 		return err
 	}
 	n.control.Register()
-	local := n.shards.Local(n.disk.keeper.admit)
+	local := n.shards.Local(n.disk.Admit)
 	n.router = router.New(router.Options{
 		Self:    n.identity.Node(),
 		Local:   local,
@@ -155,12 +160,12 @@ func (n *Node) open(ctx context.Context) error {
 		Expirer:   n.shards.Expirer(local, n.Level),
 	})
 	n.router.Register()
-	n.disk.keeper.start(n.db, n.host, n.mesh)
-	n.prepareCare()
+	n.disk.Start(n.host, n.mesh)
+	n.checks.Register(selfcheck.Parts{Mesh: n.mesh, Host: n.host, Store: n.db, RaftLog: n.raftLog, Shards: n.shards, Meta: n.machine.State})
 	if err := n.mesh.Start(); err != nil {
 		return fmt.Errorf("peer port: %w", err)
 	}
-	n.startCare()
+	n.checks.Start(n.control.Start) // a copy must not register under the original's id
 	n.shards.StartSweeps(n.router, n.history, n.Level)
 	n.started = true
 	return nil
@@ -175,44 +180,6 @@ func (n *Node) history() time.Duration {
 	return time.Duration(state.Config().History)
 }
 
-// makeDataDir creates the data directory and syncs its parents. Otherwise a crash could remove
-// it with everything synced inside.
-func makeDataDir(fs engine.FS, dir string) error {
-	parent := fs.PathDir(dir)
-	if err := engine.MkdirSynced(fs, parent); err != nil {
-		return err
-	}
-	if err := fs.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	return engine.SyncDir(fs, parent)
-}
-
-func (n *Node) openDataDir() error {
-	fs, dir := n.world.FS, n.config.DataDir
-	if err := makeDataDir(fs, dir); err != nil {
-		return fmt.Errorf("data directory: %w", err)
-	}
-	lock, err := fs.Lock(fs.PathJoin(dir, lockFile))
-	if err != nil {
-		return fmt.Errorf("data directory %s is in use by another process: %w", dir, err)
-	}
-	n.lock = lock
-	if err := checkOwnFiles(fs, dir); err != nil {
-		return err
-	}
-	if n.identity, err = openIdentity(fs, dir); err != nil {
-		return fmt.Errorf("identity: %w", err)
-	}
-	n.identity.die = n.die
-	n.log = n.log.With("name", n.name())
-	if n.world.OnDisk {
-		keepPrivate(dir, n.log)
-	}
-	n.book, err = openAddressBook(fs, dir, n.log)
-	return err
-}
-
 // name returns the node's name in logs.
 func (n *Node) name() string {
 	if n.config.Name != "" {
@@ -223,15 +190,14 @@ func (n *Node) name() string {
 
 func (n *Node) openStorage() error {
 	dir := n.config.DataDir
-	reserve := &diskReserve{fs: n.world.FS, dir: dir, ballast: n.world.OnDisk}
-	size := reserve.current().size
-	fs, memory := engine.KeepFree(n.world.FS, floorOf(size)), shareMemory(n.config.Memory, size)
+	n.reserve = diskspace.NewReserve(n.world.FS, dir, n.world.OnDisk)
+	fs, memory := engine.KeepFree(n.world.FS, n.reserve.Floor()), shareMemory(n.config.Memory, n.reserve.Size())
 	var err error
 	n.raftLog, err = raftlog.OpenShared(fs, fs.PathJoin(dir, "raftlog"), raftlog.Options{
 		EntryCacheBytes: memory.logEntries,
 		BlockCacheBytes: memory.logBlocks,
 		MemTableBytes:   memory.logMemtable,
-		SegmentBytes:    cmp.Or(n.world.LogSegmentBytes, reserve.logBudget().Usual/8),
+		SegmentBytes:    cmp.Or(n.world.LogSegmentBytes, n.reserve.LogBudget().Usual/8),
 		BeforeCommit:    n.world.BeforeLogWrite,
 		Logger:          n.log,
 		OnFatal:         func(err error) { n.die(fmt.Errorf("raft log: %w", err)) },
@@ -253,7 +219,6 @@ func (n *Node) openStorage() error {
 	}
 	n.machine = meta.NewMachine()
 	n.shards = shards.New(shards.Options{Self: n.identity.Node(), Logs: n.logs, Map: meta.NewMap(n.machine), Now: n.world.Now, Logger: n.log})
-	asides := n.asides()
 	n.db, err = n.openStore(store.Options{
 		Dir:           fs.PathJoin(dir, "store"),
 		FS:            fs,
@@ -268,19 +233,19 @@ func (n *Node) openStorage() error {
 	if err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
-	n.recoverAsides(fs, asides)
 	if err := n.shards.UseStore(n.db); err != nil {
 		return err
 	}
-	n.disk = diskOf(n, reserve)
+	n.disk = diskspace.NewKeeper(n.reserve, n.db, n.log)
+	n.meter = diskspace.NewMeter(n.world.FS, dir, n.world.Now,
+		func() int64 { return n.db.Metrics().DiskBytes + n.raftLog.Stats().DiskBytes },
+		fs.PathJoin(dir, "bolt"), fs.PathJoin(dir, "snapshots"), fs.PathJoin(dir, "store", "staging"))
 	return nil
 }
 
 // die reports on Fatal that the process must end. Only the first reason counts.
 func (n *Node) die(err error) {
-	if n.care != nil {
-		n.care.failed.Store(true)
-	}
+	n.failed.Store(true)
 	select {
 	case n.fatal <- err:
 	default:
@@ -319,14 +284,14 @@ func (n *Node) Close(ctx context.Context) error {
 	if n.survey != nil {
 		n.survey.Close()
 	}
-	if n.care != nil {
-		n.care.close()
+	if n.checks != nil {
+		n.checks.Close()
 	}
 	if n.shards != nil {
 		n.shards.StopSweeps()
 	}
 	if n.disk != nil {
-		n.disk.keeper.close()
+		n.disk.Close()
 	}
 	if n.control != nil {
 		n.control.Close()
@@ -351,7 +316,7 @@ func (n *Node) Close(ctx context.Context) error {
 		errs = append(errs, n.raftLog.Close())
 	}
 	if n.started {
-		n.care.witness.stopped()
+		n.checks.EndRun(n.failed.Load())
 	}
 	if n.lock != nil {
 		errs = append(errs, n.lock.Close())

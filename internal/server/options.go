@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/quorate-db/quorate/httpd"
+	"github.com/quorate-db/quorate/internal/selfcheck"
 	"github.com/quorate-db/quorate/internal/shards"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -61,9 +62,9 @@ func (n *Node) hostOptions() raftnode.Options {
 		},
 		Ended:        func(shard kv.ShardID) bool { return n.machine.State().Retired(shard) != nil },
 		SnapshotRate: n.shards.SnapshotRate(),
-		Room:         n.disk.reserve.forEntries,
-		Reserve:      n.disk.reserve,
-		LogBudget:    n.disk.reserve.logBudget,
+		Room:         n.reserve.ForEntries,
+		Reserve:      n.reserve,
+		LogBudget:    n.reserve.LogBudget,
 	}
 }
 
@@ -77,7 +78,7 @@ func (n *Node) machineOf(r raftnode.Record) (raftnode.StateMachine, error) {
 		return nil, fmt.Errorf("record of %s: %w", r.ID, err)
 	}
 	var config []byte
-	if len(r.Members) > 0 && len(n.asides()) == 0 { // a lost state is fetched; its log may not reach back
+	if len(r.Members) > 0 && len(selfcheck.Asides(n.world.FS, n.config.DataDir)) == 0 { // a lost state is fetched; its log may not reach back
 		config = raftnode.EncodeMembers(slices.SortedFunc(slices.Values(r.Members), func(a, b kv.Member) int {
 			return cmp.Compare(a.ID.Node, b.ID.Node)
 		}))
@@ -95,13 +96,20 @@ func (n *Node) machineOf(r raftnode.Record) (raftnode.StateMachine, error) {
 
 // diskUsed returns the used and free bytes of the disk for the control plane.
 func (n *Node) diskUsed() (used, free int64) {
-	d := n.disk.usage()
+	d := n.meter.Read()
 	return d.UsedBytes, d.FreeBytes
+}
+
+// diskUse returns what the disk holds.
+func (n *Node) diskUse() kv.DiskUse {
+	use := n.disk.Use()
+	use.LogBytes = n.raftLog.Stats().DiskBytes
+	return use
 }
 
 // condition returns what the node reports of itself.
 func (n *Node) condition() placement.Condition {
-	c := n.care.condition()
+	c := n.checks.Condition()
 	if n.world.Problems != nil {
 		c.Problems = append(c.Problems, n.world.Problems(n)...)
 	}

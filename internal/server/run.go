@@ -14,9 +14,11 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/httpd"
+	"github.com/quorate-db/quorate/internal/diskspace"
 	"github.com/quorate-db/quorate/internal/distant"
 	"github.com/quorate-db/quorate/internal/etcdapi"
 	"github.com/quorate-db/quorate/internal/pki"
+	"github.com/quorate-db/quorate/internal/selfcheck"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/metrics"
 	"github.com/quorate-db/quorate/raftnode/peer"
@@ -30,13 +32,13 @@ import (
 func Run(ctx context.Context, config Config, log *slog.Logger) error {
 	for {
 		err := runOnce(ctx, config, log)
-		if ctx.Err() == nil && (errors.Is(err, errRebuild) || errors.Is(err, errSecondCluster)) {
+		if ctx.Err() == nil && (errors.Is(err, selfcheck.ErrRebuild) || errors.Is(err, errSecondCluster)) {
 			continue
 		}
-		if ctx.Err() != nil || !isFull(err) {
+		if ctx.Err() != nil || !diskspace.IsFull(err) {
 			return err
 		}
-		if err := awaitReserve(ctx, engine.DiskFS(), config.DataDir, err, log); err != nil {
+		if err := diskspace.Await(ctx, engine.DiskFS(), config.DataDir, err, log); err != nil {
 			return err
 		}
 	}
@@ -77,14 +79,14 @@ func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
 
 // process is a node with its HTTP server.
 type process struct {
-	config Config
-	log    *slog.Logger
-	meter  *metrics.Metrics
-	ring   *pki.Keyring            // nil without a cluster secret
-	issued *pki.Issued             // nil without certificate files for traffic between nodes
-	webTLS *tls.Config             // nil: clients are served over plain HTTP
-	looks  []func()                // at files that may change
-	terms  []func() []pki.Validity // the validity periods of watched certificates
+	config       Config
+	log          *slog.Logger
+	meter        *metrics.Metrics
+	ring         *pki.Keyring            // nil without a cluster secret
+	issued       *pki.Issued             // nil without certificate files for traffic between nodes
+	webTLS       *tls.Config             // nil: clients are served over plain HTTP
+	looks        []func()                // at files that may change
+	certificates []func() []pki.Validity // the validity periods of watched certificates
 
 	webHosts []string // names and addresses in the cluster's certificate for clients
 

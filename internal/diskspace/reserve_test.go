@@ -1,4 +1,4 @@
-package server
+package diskspace
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 func TestDiskReserve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := engine.NewMemFS()
-		r := &diskReserve{fs: fs}
+		r := &Reserve{fs: fs}
 		for _, tc := range []struct {
 			free, size       uint64
 			clients, entries bool
@@ -39,7 +39,7 @@ func TestDiskReserve(t *testing.T) {
 		} {
 			fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: tc.free, TotalBytes: tc.size})
 			time.Sleep(reserveFresh)
-			clients, entries := r.forClients(), r.forEntries()
+			clients, entries := r.forClients(), r.ForEntries()
 			if (clients == nil) != tc.clients || (entries == nil) != tc.entries {
 				t.Errorf("%d of %d free: %v, %v", tc.free, tc.size, clients, entries)
 			}
@@ -55,7 +55,7 @@ func TestCompactionsUseTheReserve(t *testing.T) {
 	for free, refused := range map[uint64]bool{200 << 20: false, 100 << 20: true} {
 		fs := engine.NewMemFS()
 		fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 1 << 40})
-		r := &diskReserve{fs: fs}
+		r := &Reserve{fs: fs}
 		r.countAsFree(func() int64 { return 200 << 20 })
 		if err := r.forClients(); err != nil != refused {
 			t.Errorf("with %d free: %v", free, err)
@@ -69,7 +69,7 @@ func TestBallast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 40
 		fs := engine.NewMemFS()
-		r := &diskReserve{fs: fs, ballast: true}
+		r := &Reserve{fs: fs, ballast: true}
 		for _, tc := range []struct {
 			free    int64
 			level   diskLevel
@@ -98,19 +98,19 @@ func TestAwaitReserve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs, log := engine.NewMemFS(), slog.New(slog.DiscardHandler)
 		full := fmt.Errorf("write: %w", syscall.ENOSPC)
-		if !isFull(errors.Join(errors.New("other"), full)) || isFull(errors.New("other")) || isFull(nil) {
+		if !IsFull(errors.Join(errors.New("other"), full)) || IsFull(errors.New("other")) || IsFull(nil) {
 			t.Error("a full disk is not distinguished from other failures")
 		}
 		fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: 1, TotalBytes: 1 << 40})
 		time.AfterFunc(time.Hour, func() { fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: 1 << 39, TotalBytes: 1 << 40}) })
 		began := time.Now()
-		if err := awaitReserve(t.Context(), fs, "data", full, log); err != nil || time.Since(began) < time.Hour {
+		if err := Await(t.Context(), fs, "data", full, log); err != nil || time.Since(began) < time.Hour {
 			t.Errorf("after %s: %v", time.Since(began), err)
 		}
 		fs.TestingSetDiskUsage(vfs.DiskUsage{TotalBytes: 1 << 40})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := awaitReserve(ctx, fs, "data", full, log); !errors.Is(err, context.DeadlineExceeded) {
+		if err := Await(ctx, fs, "data", full, log); !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
 	})

@@ -1,4 +1,4 @@
-package server
+package diskspace
 
 import (
 	"testing"
@@ -22,7 +22,7 @@ func TestDiskUsage(t *testing.T) {
 	write("data/snapshots/1", 200)
 	now, asked := time.Unix(1000, 0), 0
 	var again func()
-	d := &diskUsage{
+	d := &Meter{
 		fs: fs, dir: "data", now: func() time.Time { return now },
 		dbs: func() int64 {
 			asked++
@@ -33,34 +33,34 @@ func TestDiskUsage(t *testing.T) {
 		},
 		rest: []string{"data/bolt", "data/snapshots", "data/absent"},
 	}
-	if got := d.usage().UsedBytes; got != 31_200 {
+	if got := d.Read().UsedBytes; got != 31_200 {
 		t.Errorf("%d bytes used, want 31200", got)
 	}
 	write("data/snapshots/2", 50)
 	now = now.Add(diskFresh - 1)
-	if got := d.usage().UsedBytes; got != 31_200 || asked != 1 {
+	if got := d.Read().UsedBytes; got != 31_200 || asked != 1 {
 		t.Errorf("%d bytes used, read %d times: recent figures were read again", got, asked)
 	}
 	now = now.Add(1)
 	// A caller does not wait while another one reads the disk's figures.
 	again = func() {
-		if got := d.usage().UsedBytes; got != 31_200 {
+		if got := d.Read().UsedBytes; got != 31_200 {
 			t.Errorf("%d bytes used while they are read, want the old 31200", got)
 		}
 	}
-	if got := d.usage().UsedBytes; got != 31_250 || asked != 2 {
+	if got := d.Read().UsedBytes; got != 31_250 || asked != 2 {
 		t.Errorf("%d bytes used, read %d times, want 31250 and 2", got, asked)
 	}
 	again = nil
 	now = now.Add(-time.Hour)
-	if d.usage(); asked != 3 {
+	if d.Read(); asked != 3 {
 		t.Error("the figures are not updated after the clock jumped back")
 	}
 }
 
 func TestDiskUsageOfTheOperatingSystem(t *testing.T) {
-	d := &diskUsage{fs: engine.DiskFS(), dir: t.TempDir(), now: time.Now, dbs: func() int64 { return 0 }}
-	if f := d.usage(); f.SizeBytes <= 0 || f.FreeBytes < 0 || f.FreeBytes > f.SizeBytes {
+	d := &Meter{fs: engine.DiskFS(), dir: t.TempDir(), now: time.Now, dbs: func() int64 { return 0 }}
+	if f := d.Read(); f.SizeBytes <= 0 || f.FreeBytes < 0 || f.FreeBytes > f.SizeBytes {
 		t.Errorf("%+v: want the size of the file system and its free space", f)
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package selfcheck
 
 import (
 	"context"
@@ -38,7 +38,7 @@ const (
 // checker finds damage before a request meets it. It reads this node's tables and logs, and has the
 // replicas of the shards that this node leads compared.
 type checker struct {
-	n          *Node
+	node       *Monitor
 	slow, fast *rate.Limiter
 	wake       chan struct{} // one slot: a check was asked for
 	digests    chan struct{} // holds a value for each digest that is being computed
@@ -49,8 +49,8 @@ type checker struct {
 	cancel context.CancelFunc // of the latest check
 }
 
-func newChecker(n *Node) *checker {
-	return &checker{n: n, slow: rate.NewLimiter(checkRate, checkBurst), fast: rate.NewLimiter(checkRateAsked, checkBurst),
+func newChecker(n *Monitor) *checker {
+	return &checker{node: n, slow: rate.NewLimiter(checkRate, checkBurst), fast: rate.NewLimiter(checkRateAsked, checkBurst),
 		wake: make(chan struct{}, 1), digests: make(chan struct{}, digestsMax), cancel: func() {}}
 }
 
@@ -86,14 +86,14 @@ func (c *checker) begin() {
 }
 
 func (c *checker) fresh() kv.NodeCheck {
-	return kv.NodeCheck{Running: true, BeganMs: c.n.care.clock.Now().UnixMilli()}
+	return kv.NodeCheck{Running: true, BeganMs: c.node.clock.Now().UnixMilli()}
 }
 
 // pass is one check.
 type pass struct {
 	*checker
-	ctx   context.Context // ends if another check takes its place
-	hurry bool
+	ctx       context.Context // ends if another check takes its place
+	requested bool
 }
 
 func (c *checker) once(ctx context.Context) {
@@ -108,14 +108,14 @@ func (c *checker) once(ctx context.Context) {
 	}
 	c.mu.Unlock()
 	// A damaged leader hands over, and its shard is still this node's to compare.
-	led := slices.DeleteFunc(c.n.host.Replicas(), func(r *raftnode.Replica) bool {
+	led := slices.DeleteFunc(c.node.Host.Replicas(), func(r *raftnode.Replica) bool {
 		return r.ID().Shard == kv.MetaShard || r.Status().Role != kv.RoleLeader
 	})
 	p.files()
 	p.compareAll(led)
 	p.note(func(r *kv.NodeCheck) {
-		r.Running, r.EndedMs, c.asked = false, c.n.care.clock.Now().UnixMilli(), false
-		c.n.log.Info("checked the stored data", "bytes", r.Bytes, "shards", r.Shards, "damage", len(r.Damage), "skipped", len(r.Skipped))
+		r.Running, r.EndedMs, c.asked = false, c.node.clock.Now().UnixMilli(), false
+		c.node.Log.Info("checked the stored data", "bytes", r.Bytes, "shards", r.Shards, "damage", len(r.Damage), "skipped", len(r.Skipped))
 	})
 }
 
@@ -164,32 +164,32 @@ func (c *checker) pacer(ctx context.Context, hurry bool) func(bytes int) error {
 
 // files checks this node's tables and logs, and the other files that it cannot start without.
 func (p pass) files() {
-	wait := p.pacer(p.ctx, p.hurry)
+	wait := p.pacer(p.ctx, p.requested)
 	pace := func(bytes int) error {
 		p.note(func(r *kv.NodeCheck) { r.Bytes += int64(bytes) })
 		return wait(bytes)
 	}
-	if err := p.n.db.Verify(pace); err != nil {
+	if err := p.node.Store.Verify(pace); err != nil {
 		p.skip("its tables were not all read: %v", err)
 	}
-	for _, d := range p.n.care.mender.step() {
+	for _, d := range p.node.repairer.step() {
 		p.found("%s: %v", d.File, d.Err)
 	}
-	fsys, dir := p.n.world.FS, p.n.config.DataDir
+	fsys, dir := p.node.FS, p.node.Dir
 	if err := pebblecheck.Metadata(fsys, fsys.PathJoin(dir, storeDir, "engine")); err != nil {
 		p.found("%v", engine.Brief(err))
 	}
-	if err := checkOwnFiles(fsys, dir); err != nil {
+	if err := p.node.CheckFiles(); err != nil {
 		p.found("%v", err)
 	}
-	damage, err := p.n.raftLog.Verify(p.ctx, pace)
+	damage, err := p.node.RaftLog.Verify(p.ctx, pace)
 	for _, d := range damage {
 		p.found("%v", engine.Brief(d))
 	}
 	if err != nil {
 		p.skip("the files of its Raft logs were not all read or replaced: %v", engine.Brief(err))
 	}
-	for _, r := range p.n.host.Replicas() {
+	for _, r := range p.node.Host.Replicas() {
 		switch err := r.CheckLog(pace); {
 		case kv.CodeOf(err) == kv.CodeCorrupt:
 			p.found("the Raft log or snapshot of shard %s: %v", r.ID().Shard, err)
@@ -224,8 +224,8 @@ func (c *checker) onCheck(_ kv.NodeID, data []byte, reply func([]byte, error)) {
 
 // CheckData returns the running or latest check of every node's stored data. With begin, each node
 // first begins one.
-func (n *Node) CheckData(ctx context.Context, begin bool) ([]kv.NodeCheck, error) {
-	members := n.machine.State().Members()
+func (m *Monitor) CheckData(ctx context.Context, begin bool) ([]kv.NodeCheck, error) {
+	members := m.Meta().Members()
 	if len(members) == 0 {
 		return nil, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "this node does not know the nodes of its cluster yet")
 	}
@@ -233,28 +233,23 @@ func (n *Node) CheckData(ctx context.Context, begin bool) ([]kv.NodeCheck, error
 	defer cancel()
 	out := make([]kv.NodeCheck, len(members))
 	var wg sync.WaitGroup
-	for i, m := range members {
+	for i, member := range members {
 		wg.Go(func() {
-			id := kv.NodeID(m.Id)
-			if id == n.identity.Node() {
-				out[i] = n.care.checker.answer(checkRequest{begin})
-			} else if err := callJSON(ctx, n.mesh, id, peer.MethodCheck, checkRequest{begin}, &out[i]); err != nil {
-				out[i] = kv.NodeCheck{Skipped: []string{"the node was not checked: " + whyNot(err).Error()}}
+			id := kv.NodeID(member.Id)
+			if id == m.Self {
+				out[i] = m.checker.answer(checkRequest{begin})
+			} else if err := callJSON(ctx, m.Mesh, id, peer.MethodCheck, checkRequest{begin}, &out[i]); err != nil {
+				out[i] = kv.NodeCheck{Skipped: []string{"the node was not checked: " + describeCallError(err).Error()}}
 			}
-			out[i].Node, out[i].Name = id, m.Name
+			out[i].Node, out[i].Name = id, member.Name
 		})
 	}
 	wg.Wait()
 	return out, nil
 }
 
-// CheckData implements httpd.Checker.
-func (a admin) CheckData(ctx context.Context, begin bool) ([]kv.NodeCheck, error) {
-	return a.node.CheckData(ctx, begin)
-}
-
-// whyNot explains the error of a call to another node.
-func whyNot(err error) error {
+// describeCallError explains the error of a call to another node.
+func describeCallError(err error) error {
 	if peer.LacksMethod(err) {
 		return errors.New("it runs a release without checks")
 	}

@@ -1,4 +1,4 @@
-package server
+package selfcheck
 
 import (
 	"testing"
@@ -8,7 +8,7 @@ import (
 // A node that has run for a while no longer counts as restarting, even if its clock was set back.
 func TestRestartingEndsWhateverTheClockShows(t *testing.T) {
 	const aheadMs, nowMs = 9_000_000, 1_000_000
-	var record lineageRecord
+	var record runsRecord
 	for i := range int64(restartsMin + 1) {
 		record.begin(aheadMs + i*1000)
 	}

@@ -1,4 +1,4 @@
-package server
+package selfcheck
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/internal/shards"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -31,9 +32,9 @@ const (
 	digestBytesPerSecond = 256 << 10
 )
 
-// compareLeads are how far ahead of the shard's time the attempts to compare it choose their entry.
+// compareOffsets are how far ahead of the shard's time the attempts to compare it choose their entry.
 // The request has to reach every replica before that entry does.
-var compareLeads = []time.Duration{100 * time.Millisecond, time.Second, 3 * time.Second}
+var compareOffsets = []time.Duration{100 * time.Millisecond, time.Second, 3 * time.Second}
 
 // digestRequest is the request of peer.MethodDigest.
 type digestRequest struct {
@@ -58,7 +59,7 @@ func digestTimeout(m shards.Machine) time.Duration {
 
 func (p pass) compareAll(replicas []*raftnode.Replica) {
 	var group errgroup.Group
-	if group.SetLimit(1); p.hurry {
+	if group.SetLimit(1); p.requested {
 		group.SetLimit(comparedAtOnce)
 	}
 	for _, r := range replicas {
@@ -73,8 +74,8 @@ func (p pass) compare(r *raftnode.Replica) {
 	var digests []digest
 	var errs []error
 	shard := r.ID().Shard
-	for _, lead := range compareLeads {
-		if now, _ := p.n.host.Replica(shard); now != r || p.ctx.Err() != nil {
+	for _, lead := range compareOffsets {
+		if now, _ := p.node.Host.Replica(shard); now != r || p.ctx.Err() != nil {
 			return // it was merged, or has moved
 		}
 		voters = voters[:0]
@@ -92,24 +93,24 @@ func (p pass) compare(r *raftnode.Replica) {
 	for i, d := range digests {
 		if errs[i] == nil {
 			count[d]++
-		} else if name := p.n.machine.State().NodeName(uint64(voters[i].Node)); kv.CodeOf(errs[i]) == kv.CodeCorrupt {
+		} else if name := p.node.Meta().NodeName(uint64(voters[i].Node)); kv.CodeOf(errs[i]) == kv.CodeCorrupt {
 			p.found("shard %s on node %s: %v", shard, name, errs[i])
 		} else {
-			p.skip("shard %s on node %s was not compared: %v", shard, name, whyNot(errs[i]))
+			p.skip("shard %s on node %s was not compared: %v", shard, name, describeCallError(errs[i]))
 		}
 	}
 	if len(count) > 0 {
 		p.note(func(r *kv.NodeCheck) { r.Shards++ })
 	}
 	agreed := slices.IndexFunc(digests, func(d digest) bool { return count[d] > len(voters)/2 })
-	p.n.care.mender.noteSplit(shard, len(count) > 1 && agreed < 0)
+	p.node.repairer.noteSplit(shard, len(count) > 1 && agreed < 0)
 	if len(count) > 1 && agreed < 0 {
 		p.found("the replicas of shard %s differ, and no majority agrees; all are kept", shard)
 		return
 	}
 	for i, d := range digests {
 		if errs[i] == nil && agreed >= 0 && d != digests[agreed] {
-			p.found("shard %s on node %s differs from the other replicas", shard, p.n.machine.State().NodeName(uint64(voters[i].Node)))
+			p.found("shard %s on node %s differs from the other replicas", shard, p.node.Meta().NodeName(uint64(voters[i].Node)))
 			if _, err := p.ask(digestRequest{Of: voters[i], Differs: true}, digestWait); err != nil {
 				p.skip("that replica of shard %s was not told to rebuild itself: %v", shard, err)
 			}
@@ -123,7 +124,7 @@ func (p pass) collect(r *raftnode.Replica, of []kv.ServerID, atMs int64) ([]dige
 	timeout := digestTimeout(r.Machine().(shards.Machine)) + time.Second
 	var wg sync.WaitGroup
 	for i, id := range of {
-		wg.Go(func() { digests[i], errs[i] = p.ask(digestRequest{Of: id, AtMs: atMs, Hurry: p.hurry}, timeout) })
+		wg.Go(func() { digests[i], errs[i] = p.ask(digestRequest{Of: id, AtMs: atMs, Hurry: p.requested}, timeout) })
 	}
 	wg.Wait()
 	for i := range digests {
@@ -137,10 +138,10 @@ func (p pass) collect(r *raftnode.Replica, of []kv.ServerID, atMs int64) ([]dige
 func (p pass) ask(req digestRequest, timeout time.Duration) (d digest, err error) {
 	ctx, cancel := context.WithTimeout(p.ctx, timeout)
 	defer cancel()
-	if req.Of.Node == p.n.identity.Node() {
+	if req.Of.Node == p.node.Self {
 		return p.digest(ctx, req)
 	}
-	err = callJSON(ctx, p.n.mesh, req.Of.Node, peer.MethodDigest, req, &d)
+	err = callJSON(ctx, p.node.Mesh, req.Of.Node, peer.MethodDigest, req, &d)
 	return d, err
 }
 
@@ -156,7 +157,7 @@ func (c *checker) onDigest(_ kv.NodeID, data []byte, reply func([]byte, error)) 
 		reply(nil, kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "the node is computing %d digests", digestsMax))
 		return
 	}
-	if !c.n.care.spawn(func(ctx context.Context) {
+	if !c.node.spawn(func(ctx context.Context) {
 		defer func() { <-c.digests }()
 		if d, err := c.digest(ctx, req); err != nil {
 			reply(nil, kv.AsError(err))
@@ -171,7 +172,7 @@ func (c *checker) onDigest(_ kv.NodeID, data []byte, reply func([]byte, error)) 
 
 // digest answers a request from this node's replica.
 func (c *checker) digest(ctx context.Context, req digestRequest) (digest, error) {
-	r, m, err := c.n.shards.Replica(req.Of.Shard)
+	r, m, err := c.node.Shards.Replica(req.Of.Shard)
 	if err != nil || r.ID() != req.Of {
 		return digest{}, kv.Errorf(kv.CodeNoReplica, kv.OutcomeNotApplied, "this node does not hold replica %s", req.Of)
 	}
@@ -198,7 +199,7 @@ func (c *checker) digest(ctx context.Context, req digestRequest) (digest, error)
 // leader does anything.
 func reachTime(ctx context.Context, r *raftnode.Replica, ms int64) {
 	nothing, err := proto.Marshal(&kvpb.Command{Kind: kvpb.CommandKind_COMMAND_SWEEP, Sweep: &kvpb.SweepArgs{MaxItems: 1}})
-	for err == nil && r.Machine().Applied().NowMs < ms && sleep(ctx, compareLeads[0]/2) {
+	for err == nil && r.Machine().Applied().NowMs < ms && pause.For(ctx, compareOffsets[0]/2) {
 		if r.NowMs() >= ms && r.Status().LeaderReady {
 			_, _ = r.Propose(ctx, nothing, 1) // after an error it is proposed again
 		}

@@ -1,4 +1,4 @@
-package server
+package selfcheck
 
 import (
 	"encoding/json"
@@ -9,14 +9,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
 const (
-	lineageFile   = "runs.json"
-	lineageFormat = 1
-	// runsKept is how many runs of a node its lineage lists.
+	runsFile   = "runs.json"
+	runsFormat = 1
+	// runsKept is how many runs of a node its run list lists.
 	runsKept = 16
 	// A node keeps restarting after restartsMin runs in a row that failed within shortRun.
 	restartsMin = 5
@@ -37,31 +38,31 @@ func (r *run) advance(atLeast int64, age time.Duration) {
 	r.Tick = max(r.Tick+1, atLeast, r.Began+age.Milliseconds())
 }
 
-// lineage is the history of a data directory. Other nodes remember the latest run and tick that
+// runList is the history of a data directory. Other nodes remember the latest run and tick that
 // they have heard of. A copy of the directory lacks what the original did after it was made, and so
 // they can tell the two apart (protocols.md rule 24: old copies do not vote).
-type lineage struct {
+type runList struct {
 	Runs []run `json:"runs"` // the oldest first
 	// Since is the tick from which Runs is complete. Nothing is claimed about earlier ones.
 	Since int64 `json:"since,omitempty"`
 }
 
 // current returns the latest run.
-func (l *lineage) current() run { return l.Runs[len(l.Runs)-1] }
+func (l *runList) current() run { return l.Runs[len(l.Runs)-1] }
 
-func (l *lineage) equal(other lineage) bool {
+func (l *runList) equal(other runList) bool {
 	return l.Since == other.Since && slices.Equal(l.Runs, other.Runs)
 }
 
 // includes reports whether the directory has been through a tick of a run.
-func (l *lineage) includes(seen run) bool {
+func (l *runList) includes(seen run) bool {
 	return seen.Tick < l.Since || slices.ContainsFunc(l.Runs, func(r run) bool { return r.ID == seen.ID && r.Tick >= seen.Tick })
 }
 
-// lineageRecord is the content of lineageFile.
-type lineageRecord struct {
+// runsRecord is the content of runsFile.
+type runsRecord struct {
 	Format int `json:"format"`
-	lineage
+	runList
 	Peers map[kv.NodeID]run `json:"peers,omitempty"` // the latest that was heard of each
 	// Doubt: the directory may be an old copy, and its replicas have not all caught up yet.
 	Doubt bool `json:"doubt,omitempty"`
@@ -72,21 +73,21 @@ type lineageRecord struct {
 	FailingSince int64 `json:"failing_since,omitempty"`
 }
 
-// readLineage reads the record. Without a file, the directory has no past; with a damaged one, its
+// readRuns reads the record. Without a file, the directory has no past; with a damaged one, its
 // past is unknown, and it may be an old copy.
-func readLineage(fsys engine.FS, path string, nowMs int64, log *slog.Logger) lineageRecord {
-	var record lineageRecord
-	data, err := readFile(fsys, path)
+func readRuns(fsys engine.FS, path string, nowMs int64, log *slog.Logger) runsRecord {
+	var record runsRecord
+	data, err := reread.ReadFile(fsys, path)
 	if err == nil {
-		if err = json.Unmarshal(data, &record); err == nil && record.Format != lineageFormat {
-			err = kv.UnknownFormat(path, record.Format, lineageFormat)
+		if err = json.Unmarshal(data, &record); err == nil && record.Format != runsFormat {
+			err = kv.UnknownFormat(path, record.Format, runsFormat)
 		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("cannot read the list of this node's runs; beginning a new one", "file", path, "err", err)
-		record = lineageRecord{lineage: lineage{Since: nowMs}, Doubt: true}
+		record = runsRecord{runList: runList{Since: nowMs}, Doubt: true}
 	}
-	record.Format = lineageFormat
+	record.Format = runsFormat
 	if record.Peers == nil {
 		record.Peers = map[kv.NodeID]run{}
 	}
@@ -94,7 +95,7 @@ func readLineage(fsys engine.FS, path string, nowMs int64, log *slog.Logger) lin
 }
 
 // begin adds a run.
-func (r *lineageRecord) begin(nowMs int64) {
+func (r *runsRecord) begin(nowMs int64) {
 	if len(r.Runs) > 0 {
 		last := r.current()
 		nowMs = max(nowMs, last.Tick+1)
@@ -118,7 +119,7 @@ func (r *lineageRecord) begin(nowMs int64) {
 
 // aloneSince reports whether the node knows others, and has heard of none since a time. Then none could
 // have objected to the runs since, and dropping them would make an old copy look current.
-func (r *lineageRecord) aloneSince(ms int64) bool {
+func (r *runsRecord) aloneSince(ms int64) bool {
 	for _, p := range r.Peers {
 		if p.Tick >= ms {
 			return false
@@ -128,7 +129,7 @@ func (r *lineageRecord) aloneSince(ms int64) bool {
 }
 
 // restarting returns for how long the node has kept restarting, zero if it has not.
-func (r *lineageRecord) restarting() time.Duration {
+func (r *runsRecord) restarting() time.Duration {
 	now := r.current()
 	if r.Failures < restartsMin || now.Tick-now.Began >= shortRun.Milliseconds() {
 		return 0

@@ -1,4 +1,6 @@
-package server
+// Package recovery makes a stopped node the only one of a new cluster, with all data that it holds.
+// server.Recover opens the node for it.
+package recovery
 
 import (
 	"cmp"
@@ -14,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/internal/shards"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -21,20 +24,20 @@ import (
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/raftnode"
-	"github.com/quorate-db/quorate/raftnode/peer"
+	"github.com/quorate-db/quorate/store"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
-// Recovered describes the new cluster that a recovery made of one node.
-type Recovered struct {
+// Result describes the new cluster that a recovery made of one node.
+type Result struct {
 	Old, Cluster string // cluster ids
 	Node         kv.NodeID
 	Lost         []string // names of the other nodes
-	Shards       []RecoveredShard
+	Shards       []Shard
 }
 
-// RecoveredShard is one shard of a recovered cluster.
-type RecoveredShard struct {
+// Shard is one shard of a recovered cluster.
+type Shard struct {
 	ID         kv.ShardID
 	Start, End []byte
 	Keys       int64
@@ -60,86 +63,90 @@ type recoveryRecord struct {
 	Empty map[kv.ShardID]bool   `json:"empty,omitempty"` // made here
 }
 
-// recovery makes a stopped node the only one of a new cluster. It runs the node's
-// replicas without a network, each as the only voter of its shard.
-type recovery struct {
-	n    *Node
-	path string
+// Identity is the identity of the node's data directory.
+type Identity interface {
+	Node() kv.NodeID
+	ClusterID() string
+	// MoveTo replaces the cluster durably.
+	MoveTo(cluster string) error
+}
+
+// Confirm is asked before a recovery changes anything. An error cancels it.
+type Confirm func(cluster string, node kv.NodeID) error
+
+// Parts are the running parts of the node.
+type Parts struct {
+	Host   *raftnode.Host
+	Store  *store.DB
+	Logs   *raftnode.NodeLogs
+	Shards *shards.Set
+	Meta   func() *meta.State
+	Fatal  <-chan error // receives an error if the storage fails
+}
+
+// Recovery is one recovery of a data directory.
+type Recovery struct {
+	Parts
+	fs       engine.FS
+	path     string
+	identity Identity
+	log      *slog.Logger
 
 	mu     sync.Mutex
 	record recoveryRecord
 }
 
-// Recover makes the node in dataDir, which must not run, a cluster of one with all data that it
-// holds. Missing ranges are created empty. The other nodes of its cluster can never come back with
-// their data. Recover calls confirm before it changes anything. After a failure or a crash, the
-// same call continues.
-func Recover(ctx context.Context, dataDir string, log *slog.Logger, confirm func(cluster string, node kv.NodeID) error) (*Recovered, error) {
-	config := Config{DataDir: dataDir}.Defaulted()
-	config.Timing.Heartbeat, config.Timing.Election = 200*time.Millisecond, 200*time.Millisecond // no other node takes part
-	r := &recovery{n: &Node{
-		config: config, log: log, fatal: make(chan error, 1),
-		world: World{FS: engine.DiskFS(), OnDisk: true, Now: time.Now, Logger: log},
-	}}
-	out, err := r.run(ctx, confirm)
-	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
-	defer cancel()
-	if err = errors.Join(err, r.n.Close(closing)); err != nil {
-		return nil, err
-	}
-	// All of it is on disk: the node may be started again.
-	return out, errors.Join(r.n.world.FS.Remove(r.path), engine.SyncDir(r.n.world.FS, dataDir))
-}
-
-func (r *recovery) run(ctx context.Context, confirm func(string, kv.NodeID) error) (*Recovered, error) {
-	n := r.n
-	if _, err := n.world.FS.Stat(n.world.FS.PathJoin(n.config.DataDir, identityFile)); err != nil {
-		return nil, fmt.Errorf("no node has its data in %s: %w", n.config.DataDir, err)
-	}
-	if err := n.openDataDir(); err != nil {
-		return nil, err
-	}
-	if err := r.begin(confirm); err != nil {
-		return nil, err
-	}
-	if err := r.start(ctx); err != nil {
-		return nil, err
-	}
-	if err := r.arrange(ctx); err != nil {
-		return nil, err
-	}
-	return r.refound(ctx)
-}
-
-// begin reads the record of a recovery that was cut off, or asks and writes a new one.
-func (r *recovery) begin(confirm func(string, kv.NodeID) error) error {
-	n := r.n
-	r.path = n.world.FS.PathJoin(n.config.DataDir, recoveryFile)
-	data, err := readFile(n.world.FS, r.path)
+// Begin reads the record of a recovery that was interrupted, or calls confirm and writes a new one. The
+// directory must be locked.
+func Begin(fsys engine.FS, dir string, id Identity, log *slog.Logger, confirm Confirm) (*Recovery, error) {
+	r := &Recovery{fs: fsys, path: fsys.PathJoin(dir, recoveryFile), identity: id, log: log}
+	data, err := reread.ReadFile(fsys, r.path)
 	if err == nil {
-		n.log.Info("going on with a recovery that was not finished")
-		return json.Unmarshal(data, &r.record)
+		log.Info("going on with a recovery that was not finished")
+		return r, json.Unmarshal(data, &r.record)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return nil, err
 	}
-	old := n.identity.ClusterID()
+	old := id.ClusterID()
 	if old == "" {
-		return fmt.Errorf("the node in %s does not belong to a cluster yet: there is nothing to recover", n.config.DataDir)
+		return nil, fmt.Errorf("the node in %s does not belong to a cluster yet: there is nothing to recover", dir)
 	}
-	if err := confirm(old, n.identity.Node()); err != nil {
-		return err
+	if err := confirm(old, id.Node()); err != nil {
+		return nil, err
 	}
 	var raw [16]byte
 	if _, err := rand.Read(raw[:]); err != nil {
-		return err
+		return nil, err
 	}
-	r.record = recoveryRecord{Old: old, Cluster: hex.EncodeToString(raw[:])}
-	return r.save(func() {})
+	return r, r.save(func() { r.record = recoveryRecord{Old: old, Cluster: hex.EncodeToString(raw[:])} })
+}
+
+// Run arranges the shards and founds the new cluster. Each replica must be the only voter of its shard.
+func (r *Recovery) Run(ctx context.Context, p Parts) (*Result, error) {
+	r.Parts = p
+	if err := r.arrange(ctx); err != nil {
+		return nil, err
+	}
+	return r.foundCluster(ctx)
+}
+
+// Finish lets the node start again. Call it after Run, once the node is closed and all is on disk.
+func Finish(fsys engine.FS, dir string) error {
+	return errors.Join(fsys.Remove(fsys.PathJoin(dir, recoveryFile)), engine.SyncDir(fsys, dir))
+}
+
+// RefuseUnfinished returns an error if a recovery of a data directory was not finished.
+func RefuseUnfinished(fsys engine.FS, dir string) error {
+	_, err := fsys.Stat(fsys.PathJoin(dir, recoveryFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(err, fmt.Errorf("a recovery of %s was not finished: run quorate recover --data-dir %s again", dir, dir))
 }
 
 // save changes the record and writes it.
-func (r *recovery) save(change func()) error {
+func (r *Recovery) save(change func()) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	change()
@@ -147,28 +154,11 @@ func (r *recovery) save(change func()) error {
 	if err != nil {
 		return err
 	}
-	return engine.WriteFileSynced(r.n.world.FS, r.path, append(data, '\n'))
+	return engine.WriteFileSynced(r.fs, r.path, append(data, '\n'))
 }
 
-// start runs the node's replicas, alone.
-func (r *recovery) start(ctx context.Context) error {
-	n := r.n
-	if err := n.openStorage(); err != nil {
-		return err
-	}
-	n.mesh = isolated(n.identity.Node())
-	opts := n.hostOptions()
-	opts.Alone = r.parted
-	var err error
-	if n.host, err = raftnode.Open(ctx, opts); err != nil {
-		return fmt.Errorf("start replicas: %w", err)
-	}
-	nothing := meta.NewMachine()
-	return n.shards.Start(n.host, nothing.State)
-}
-
-// parted records what a replica may lack, judged by the former members of its shard.
-func (r *recovery) parted(id kv.ServerID, members []kv.Member) error {
+// NoteMembers records what a replica may lack, judged by the former members of its shard.
+func (r *Recovery) NoteMembers(id kv.ServerID, members []kv.Member) error {
 	votes, voters := false, 0
 	for _, m := range members {
 		if m.Voter {
@@ -195,7 +185,7 @@ func put[V any](m *map[kv.ShardID]V, shard kv.ShardID, v V) {
 
 // settle waits until every replica leads its shard and has applied all it has. Replicas
 // that never received anything are removed.
-func (r *recovery) settle(ctx context.Context) error {
+func (r *Recovery) settle(ctx context.Context) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -205,7 +195,7 @@ func (r *recovery) settle(ctx context.Context) error {
 		}
 		select {
 		case <-tick.C:
-		case err := <-r.n.fatal:
+		case err := <-r.Fatal:
 			return err
 		case <-ctx.Done():
 			return fmt.Errorf("%s: %w", waits, ctx.Err())
@@ -214,9 +204,8 @@ func (r *recovery) settle(ctx context.Context) error {
 }
 
 // unsettled returns what is waited for, "" if nothing is.
-func (r *recovery) unsettled(ctx context.Context) (string, error) {
-	n := r.n
-	for _, replica := range n.host.Replicas() {
+func (r *Recovery) unsettled(ctx context.Context) (string, error) {
+	for _, replica := range r.Host.Replicas() {
 		s := replica.Status()
 		switch {
 		case s.Failure != "":
@@ -225,19 +214,19 @@ func (r *recovery) unsettled(ctx context.Context) (string, error) {
 		case replica.Blank() && s.ID.Shard == kv.MetaShard:
 			return "", errors.New("this node holds no copy of the cluster's own state yet: recover another one")
 		case replica.Blank():
-			n.log.Info("removing a replica that never received anything", "shard", s.ID.Shard.String())
-			return "a replica is removed", n.host.Destroy(ctx, s.ID)
+			r.log.Info("removing a replica that never received anything", "shard", s.ID.Shard.String())
+			return "a replica is removed", r.Host.Destroy(ctx, s.ID)
 		default:
 			return "shard " + s.ID.Shard.String() + " has no leader yet", nil
 		}
 	}
-	absorbed, err := n.db.Absorbed()
+	absorbed, err := r.Store.Absorbed()
 	if err != nil || len(absorbed) > 0 {
 		return "a merge is being finished", err
 	}
-	states, err := n.db.Replicas()
+	states, err := r.Store.Replicas()
 	for _, shard := range states {
-		if _, ok := n.host.Replica(shard); !ok {
+		if _, ok := r.Host.Replica(shard); !ok {
 			return "the replica of shard " + shard.String() + " is being made", err
 		}
 	}
@@ -246,7 +235,7 @@ func (r *recovery) unsettled(ctx context.Context) (string, error) {
 
 // arrange makes exactly one shard own each key: newer shards take their range from older ones, and
 // missing ranges are created empty.
-func (r *recovery) arrange(ctx context.Context) error {
+func (r *Recovery) arrange(ctx context.Context) error {
 	for range recoverySteps {
 		if err := r.settle(ctx); err != nil {
 			return err
@@ -259,24 +248,24 @@ func (r *recovery) arrange(ctx context.Context) error {
 	return errors.New("the shards on this node do not fit together")
 }
 
-// shards returns the node's data replicas and their machines.
-func (r *recovery) machines() (map[kv.ShardID]shards.Machine, []held) {
-	machines, all := map[kv.ShardID]shards.Machine{}, []held(nil)
-	for _, replica := range r.n.host.Replicas() {
+// machines returns the node's data replicas and their machines.
+func (r *Recovery) machines() (map[kv.ShardID]shards.Machine, []localShard) {
+	machines, all := map[kv.ShardID]shards.Machine{}, []localShard(nil)
+	for _, replica := range r.Host.Replicas() {
 		m, ok := replica.Machine().(shards.Machine)
 		if !ok {
 			continue
 		}
 		d, shard := m.Descriptor(), replica.ID().Shard
 		machines[shard] = m
-		all = append(all, held{shard: shard, generation: cmp.Or(r.record.Age[shard], d.Generation), span: span{d.Start, d.End}})
+		all = append(all, localShard{shard: shard, generation: cmp.Or(r.record.Age[shard], d.Generation), Span: kv.Span{Start: d.Start, End: d.End}})
 	}
 	return machines, all
 }
 
-func (r *recovery) arrangeOnce(ctx context.Context) (done bool, err error) {
+func (r *Recovery) arrangeOnce(ctx context.Context) (done bool, err error) {
 	machines, all := r.machines()
-	actions := r.n.shards.Actions()
+	actions := r.Shards.Actions()
 	for shard, m := range machines {
 		if index, _ := m.Frozen(); index > 0 { // for a merge that no node will continue
 			return false, actions.Unfreeze(ctx, shard, index)
@@ -284,12 +273,12 @@ func (r *recovery) arrangeOnce(ctx context.Context) (done bool, err error) {
 	}
 	c := coverOf(all)
 	for _, shard := range c.outdated {
-		r.n.log.Info("removing the replica of a shard that newer ones have replaced", "shard", shard.String())
-		replica, _ := r.n.host.Replica(shard)
+		r.log.Info("removing the replica of a shard that newer ones have replaced", "shard", shard.String())
+		replica, _ := r.Host.Replica(shard)
 		return false, actions.Destroy(ctx, replica.ID())
 	}
 	for _, h := range all {
-		key, cut := c.cuts[h.shard]
+		key, cut := c.splitKeys[h.shard]
 		if !cut {
 			continue
 		}
@@ -315,18 +304,18 @@ func (r *recovery) arrangeOnce(ctx context.Context) (done bool, err error) {
 	return false, r.fill(ctx, c.gaps[0], all)
 }
 
-func (r *recovery) endKeyspace(ctx context.Context, h held) error {
+func (r *Recovery) endKeyspace(ctx context.Context, h localShard) error {
 	if err := r.save(func() { put(&r.record.Age, h.shard, h.generation) }); err != nil { // dropping raises the generation
 		return err
 	}
-	return r.n.shards.EndKeyspace(ctx, h.shard)
+	return r.Shards.EndKeyspace(ctx, h.shard)
 }
 
 // recoverKeyspaces keeps the keyspaces from repeating revisions that were lost.
-func (r *recovery) recoverKeyspaces(ctx context.Context) error {
+func (r *Recovery) recoverKeyspaces(ctx context.Context) error {
 	_, all := r.machines()
 	for _, h := range all {
-		if err := r.n.shards.RecoverKeyspace(ctx, h.shard); err != nil {
+		if err := r.Shards.RecoverKeyspace(ctx, h.shard); err != nil {
 			return err
 		}
 	}
@@ -335,9 +324,9 @@ func (r *recovery) recoverKeyspaces(ctx context.Context) error {
 
 // freshShard returns a shard id that was never used, as far as this node can know. Also
 // of what was destroyed here a record is left.
-func (r *recovery) freshShard() (kv.ShardID, error) {
-	next := r.n.machine.State().NextShard()
-	records, err := r.n.logs.Records()
+func (r *Recovery) freshShard() (kv.ShardID, error) {
+	next := r.Meta().NextShard()
+	records, err := r.Logs.Records()
 	for _, stored := range records {
 		next = max(next, stored.ID.Shard+1)
 	}
@@ -351,7 +340,7 @@ func (r *recovery) freshShard() (kv.ShardID, error) {
 }
 
 // fill makes an empty shard for keys that no replica here has.
-func (r *recovery) fill(ctx context.Context, gap span, all []held) error {
+func (r *Recovery) fill(ctx context.Context, gap kv.Span, all []localShard) error {
 	shard, err := r.freshShard()
 	if err != nil {
 		return err
@@ -363,19 +352,18 @@ func (r *recovery) fill(ctx context.Context, gap span, all []held) error {
 	if err := r.save(func() { put(&r.record.Empty, shard, true) }); err != nil {
 		return err
 	}
-	id := kv.ServerID{Node: r.n.identity.Node(), Shard: shard, Incarnation: 1}
+	id := kv.ServerID{Node: r.identity.Node(), Shard: shard, Incarnation: 1}
 	members := []kv.Member{{ID: id, Voter: true}}
-	return r.n.shards.Replicas().Create(ctx, placement.ReplicaSpec{
+	return r.Shards.Replicas().Create(ctx, placement.ReplicaSpec{
 		ID: id, Members: members,
-		Descriptor: &kvpb.ShardDescriptor{Shard: uint64(shard), Generation: generation, Start: gap.start, End: gap.end, Replicas: kv.DescribeMembers(members)},
+		Descriptor: &kvpb.ShardDescriptor{Shard: uint64(shard), Generation: generation, Start: gap.Start, End: gap.End, Replicas: kv.DescribeMembers(members)},
 	})
 }
 
-// refound writes the new cluster into the meta shard and then into the node's identity.
-func (r *recovery) refound(ctx context.Context) (*Recovered, error) {
-	n := r.n
-	state := n.machine.State()
-	self := n.identity.Node()
+// foundCluster writes the new cluster into the meta shard and then into the node's identity.
+func (r *Recovery) foundCluster(ctx context.Context) (*Result, error) {
+	state := r.Meta()
+	self := r.identity.Node()
 	if state.ClusterID() != r.record.Cluster {
 		if err := r.save(func() { r.compare(state) }); err != nil {
 			return nil, err
@@ -384,11 +372,11 @@ func (r *recovery) refound(ctx context.Context) (*Recovered, error) {
 	if err := r.recoverKeyspaces(ctx); err != nil {
 		return nil, err
 	}
-	out := &Recovered{Old: r.record.Old, Cluster: r.record.Cluster, Node: self, Lost: r.record.Lost}
+	out := &Result{Old: r.record.Old, Cluster: r.record.Cluster, Node: self, Lost: r.record.Lost}
 	var reports []*metapb.DescriptorReport
 	machines, _ := r.machines()
 	for shard, m := range machines {
-		replica, _ := n.host.Replica(shard)
+		replica, _ := r.Host.Replica(shard)
 		members, index, err := replica.AppliedMembers()
 		if err != nil {
 			return nil, err
@@ -396,24 +384,24 @@ func (r *recovery) refound(ctx context.Context) (*Recovered, error) {
 		d := m.Descriptor()
 		d.Replicas = kv.DescribeMembers(members)
 		reports = append(reports, &metapb.DescriptorReport{Shard: d, ConfigIndex: index})
-		out.Shards = append(out.Shards, RecoveredShard{
+		out.Shards = append(out.Shards, Shard{
 			ID: shard, Start: d.Start, End: d.End, Keys: m.Stats().Keys, Empty: r.record.Empty[shard], Missing: r.record.Missing[shard],
 		})
 	}
-	slices.SortFunc(out.Shards, func(a, b RecoveredShard) int { return slices.Compare(a.Start, b.Start) })
+	slices.SortFunc(out.Shards, func(a, b Shard) int { return slices.Compare(a.Start, b.Start) })
 	slices.SortFunc(reports, func(a, b *metapb.DescriptorReport) int { return cmp.Compare(a.Shard.Shard, b.Shard.Shard) })
-	if err := placement.Recover(ctx, n.shards.Meta(), r.record.Cluster, self, reports); err != nil {
+	if err := placement.Recover(ctx, r.Shards.Meta(), r.record.Cluster, self, reports); err != nil {
 		return nil, fmt.Errorf("found the new cluster: %w", err)
 	}
-	return out, n.identity.moveTo(r.record.Cluster)
+	return out, r.identity.MoveTo(r.record.Cluster)
 }
 
 // compare records which nodes are lost, and which replicas are behind what the meta shard knew of
 // their shards.
-func (r *recovery) compare(state *meta.State) {
+func (r *Recovery) compare(state *meta.State) {
 	r.record.Lost = nil
 	for _, member := range state.Members() {
-		if kv.NodeID(member.Id) != r.n.identity.Node() {
+		if kv.NodeID(member.Id) != r.identity.Node() {
 			r.record.Lost = append(r.record.Lost, member.Name)
 		}
 	}
@@ -428,38 +416,4 @@ func (r *recovery) compare(state *meta.State) {
 			put(&r.record.Missing, h.shard, "writes of a longer time: this node was behind when it was cut off")
 		}
 	}
-}
-
-// refuseHalfRecovered returns an error if a recovery of the data directory was not
-// finished.
-func (n *Node) refuseHalfRecovered() error {
-	_, err := n.world.FS.Stat(n.world.FS.PathJoin(n.config.DataDir, recoveryFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return errors.Join(err, fmt.Errorf("a recovery of %s was not finished: run quorate recover --data-dir %s again", n.config.DataDir, n.config.DataDir))
-}
-
-// isolated is the mesh of a node that reaches no other.
-type isolated kv.NodeID
-
-var _ Mesh = isolated(0)
-
-func (i isolated) Self() kv.NodeID { return kv.NodeID(i) }
-
-func (isolated) Start() error                     { return nil }
-func (isolated) Close()                           {}
-func (isolated) Handle(peer.Method, peer.Handler) {}
-func (isolated) OnUnreachable(func(kv.NodeID))    {}
-
-func (isolated) Send(to kv.NodeID, _ peer.Method, _ []byte, _ time.Time, done func([]byte, error)) {
-	done(nil, errIsolated(to.String()))
-}
-
-func (isolated) Dial(_ context.Context, address string, _ peer.Method, _ []byte) (kv.NodeID, []byte, error) {
-	return 0, nil, errIsolated(address)
-}
-
-func errIsolated(to string) error {
-	return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "%s: this node is being recovered and reaches no other", to)
 }

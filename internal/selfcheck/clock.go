@@ -1,4 +1,4 @@
-package server
+package selfcheck
 
 import (
 	"fmt"
@@ -41,8 +41,8 @@ type clockJump struct {
 	reverted time.Time // monotonic; zero unless the wall clock has returned
 }
 
-func newTrustedClock(w World, log *slog.Logger) *trustedClock {
-	c := &trustedClock{wall: w.Now, monotonic: w.Monotonic, log: log}
+func newTrustedClock(wall, monotonic func() time.Time, log *slog.Logger) *trustedClock {
+	c := &trustedClock{wall: wall, monotonic: monotonic, log: log}
 	if c.monotonic == nil {
 		c.monotonic = time.Now
 	}

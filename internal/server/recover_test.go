@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/recovery"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/raftnode"
@@ -103,7 +104,7 @@ func TestRecoverOverlappingReplicas(t *testing.T) {
 	old := n.identity.ClusterID()
 	closeNode(t, n)
 
-	var got *Recovered
+	var got *recovery.Result
 	for limit := 20 * time.Millisecond; got == nil; limit += limit / 4 {
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		var err error

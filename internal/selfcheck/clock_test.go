@@ -1,4 +1,4 @@
-package server
+package selfcheck
 
 import (
 	"log/slog"
@@ -17,10 +17,10 @@ type testClocks struct {
 
 func newTestClocks() *testClocks {
 	c := &testClocks{right: time.Unix(1_800_000_000, 0)}
-	c.trustedClock = newTrustedClock(World{
-		Now:       func() time.Time { return c.right.Add(c.off) },
-		Monotonic: func() time.Time { return c.right },
-	}, slog.New(slog.DiscardHandler))
+	c.trustedClock = newTrustedClock(
+		func() time.Time { return c.right.Add(c.off) },
+		func() time.Time { return c.right },
+		slog.New(slog.DiscardHandler))
 	return c
 }
 

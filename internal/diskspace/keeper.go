@@ -1,4 +1,4 @@
-package server
+package diskspace
 
 import (
 	"context"
@@ -25,9 +25,10 @@ const (
 	announceValid = 4 * announceEvery
 )
 
-// diskKeeper frees space, and exchanges with the other nodes whose disk is full.
-type diskKeeper struct {
-	reserve *diskReserve
+// Keeper frees space, and tracks which nodes have a full disk.
+type Keeper struct {
+	reserve *Reserve
+	db      *store.DB
 	log     *slog.Logger
 
 	data atomic.Pointer[store.Usage] // as last measured
@@ -39,14 +40,16 @@ type diskKeeper struct {
 	wg     sync.WaitGroup
 }
 
-func newDiskKeeper(reserve *diskReserve, log *slog.Logger) *diskKeeper {
-	k := &diskKeeper{reserve: reserve, log: log, full: map[kv.NodeID]time.Time{}, cancel: func() {}}
+// NewKeeper returns the Keeper of a database.
+func NewKeeper(reserve *Reserve, db *store.DB, log *slog.Logger) *Keeper {
+	reserve.countAsFree(func() int64 { return db.Metrics().ObsoleteBytes })
+	k := &Keeper{reserve: reserve, db: db, log: log, full: map[kv.NodeID]time.Time{}, cancel: func() {}}
 	k.data.Store(&store.Usage{})
 	return k
 }
 
-// start must be called before the mesh starts.
-func (k *diskKeeper) start(db *store.DB, host *raftnode.Host, mesh peer.Mesh) {
+// Start begins the background work. It must be called before the mesh starts.
+func (k *Keeper) Start(host *raftnode.Host, mesh peer.Mesh) {
 	mesh.Handle(peer.MethodDiskFull, func(from kv.NodeID, _ []byte, reply func([]byte, error)) {
 		k.mu.Lock()
 		k.full[from] = time.Now()
@@ -55,12 +58,22 @@ func (k *diskKeeper) start(db *store.DB, host *raftnode.Host, mesh peer.Mesh) {
 	})
 	var ctx context.Context
 	ctx, k.cancel = context.WithCancel(context.Background())
-	reclaimer := store.NewReclaimer(db)
+	reclaimer := store.NewReclaimer(k.db)
 	k.wg.Go(func() { every(ctx, reclaimEvery, func() { k.reclaim(ctx, reclaimer) }) })
 	k.wg.Go(func() { every(ctx, announceEvery, func() { k.announce(host, mesh) }) })
 }
 
-func (k *diskKeeper) close() {
+// Use returns what the disk holds, except for the Raft logs.
+func (k *Keeper) Use() kv.DiskUse {
+	data, state := k.data.Load(), k.reserve.current()
+	return kv.DiskUse{
+		LiveBytes: data.Live, HistoryBytes: data.History, ReclaimableBytes: data.Reclaimable + k.db.Metrics().ObsoleteBytes,
+		DiskSize: state.size, DiskFull: state.level >= levelRefusesClients,
+	}
+}
+
+// Close ends the background work and waits for it.
+func (k *Keeper) Close() {
 	k.cancel()
 	k.wg.Wait()
 }
@@ -79,7 +92,7 @@ func every(ctx context.Context, interval time.Duration, do func()) {
 	}
 }
 
-func (k *diskKeeper) reclaim(ctx context.Context, reclaimer *store.Reclaimer) {
+func (k *Keeper) reclaim(ctx context.Context, reclaimer *store.Reclaimer) {
 	usage, err := reclaimer.Measure(ctx)
 	k.data.Store(&usage)
 	if err != nil && ctx.Err() == nil {
@@ -92,7 +105,7 @@ func (k *diskKeeper) reclaim(ctx context.Context, reclaimer *store.Reclaimer) {
 
 // announce tells the nodes that share shards with this one that its disk is full, if it is. A node of
 // an older release answers with an error.
-func (k *diskKeeper) announce(host *raftnode.Host, mesh peer.Mesh) {
+func (k *Keeper) announce(host *raftnode.Host, mesh peer.Mesh) {
 	if k.reserve.forClients() == nil {
 		return
 	}
@@ -107,9 +120,9 @@ func (k *diskKeeper) announce(host *raftnode.Host, mesh peer.Mesh) {
 	}
 }
 
-// admit returns an error if a leader must refuse a new request because it adds data, and there is no
+// Admit returns an error if a leader must refuse a new request because it adds data, and there is no
 // room for that on this node or on a majority of the shard's voters.
-func (k *diskKeeper) admit(r *raftnode.Replica, command []byte) error {
+func (k *Keeper) Admit(r *raftnode.Replica, command []byte) error {
 	err := k.reserve.forClients()
 	if err == nil && k.anyFull() && k.majorityFull(r.Status().Members) {
 		err = kv.Errorf(kv.CodeStorageFull, kv.OutcomeNotApplied, "most replicas of shard %s are on full disks: %s", r.ID().Shard, fullHelp)
@@ -125,7 +138,7 @@ func (k *diskKeeper) admit(r *raftnode.Replica, command []byte) error {
 	return nil
 }
 
-func (k *diskKeeper) anyFull() bool {
+func (k *Keeper) anyFull() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for node, said := range k.full {
@@ -137,7 +150,7 @@ func (k *diskKeeper) anyFull() bool {
 }
 
 // majorityFull reports whether the voters with room are no majority.
-func (k *diskKeeper) majorityFull(members []kv.Member) bool {
+func (k *Keeper) majorityFull(members []kv.Member) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	voters, room := 0, 0

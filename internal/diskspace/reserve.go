@@ -1,4 +1,18 @@
-package server
+// Package diskspace measures the disk of a node, and decides what the node does as it fills up.
+//
+// A node whose disk fills up reacts in this order (kv.DiskReserve gives the size of the reserve):
+//
+//  1. Below twice the reserve it shortens its Raft logs and frees even small amounts of deleted data.
+//  2. Below the reserve it refuses writes that add data (storage_full, not applied). The control
+//     plane moves its leaders and replicas to nodes with free space. Reads, deletes, expiry, elections
+//     and changes of the cluster continue.
+//  3. Below half of the reserve it refuses such writes and snapshots from other nodes' leaders too,
+//     and deletes its ballast: a file that holds space for the case that another program fills the disk.
+//  4. Tables cannot take the last bytes, the floor. A flush, compaction or snapshot that meets it is
+//     retried until it succeeds. Nothing is lost: the Raft log holds what is not flushed.
+//  5. If even an entry or a vote cannot be written, the node stops, because it may only acknowledge
+//     what is on disk. server.Run starts it again when the floor is free.
+package diskspace
 
 import (
 	"context"
@@ -17,19 +31,6 @@ import (
 	"github.com/quorate-db/quorate/raftnode"
 	"github.com/quorate-db/quorate/store/engine"
 )
-
-// A node whose disk fills up reacts in this order (kv.DiskReserve gives the size of the reserve):
-//
-//  1. Below twice the reserve it shortens its Raft logs and frees even small amounts of deleted data.
-//  2. Below the reserve it refuses writes that add data (storage_full, not applied). The control
-//     plane moves its leaders and replicas to nodes with free space. Reads, deletes, expiry, elections
-//     and changes of the cluster continue.
-//  3. Below half of the reserve it refuses such writes and snapshots from other nodes' leaders too,
-//     and deletes its ballast: a file that holds space for the case that another program fills the disk.
-//  4. Tables cannot take the last bytes, the floor. A flush, compaction or snapshot that meets it is
-//     retried until it succeeds. Nothing is lost: the Raft log holds what is not flushed.
-//  5. If even an entry or a vote cannot be written, the node stops, because it may only acknowledge
-//     what is on disk. Run starts it again when the floor is free.
 
 const (
 	// reserveFresh is the maximum age of the figure of free space. Every write needs it.
@@ -58,9 +59,9 @@ type diskState struct {
 func ballastOf(size int64) int64 { return min(kv.DiskReserve(size)/2, 32<<20) }
 func floorOf(size int64) int64   { return min(kv.DiskReserve(size)/8, 8<<20) }
 
-// diskReserve tracks how much of the reserve is left on the disk of the data directory. It implements
+// Reserve tracks how much of the reserve is left on the disk of the data directory. It implements
 // raftnode.Reserve.
-type diskReserve struct {
+type Reserve struct {
 	fs      engine.FS
 	dir     string
 	ballast bool // it keeps one
@@ -70,23 +71,34 @@ type diskReserve struct {
 	mu        sync.Mutex   // held while reading, which may take long on a failing disk
 	read      time.Time    // guarded by mu
 	allocated bool         // guarded by mu; this process has made the ballast, and not deleted it
-	passing   func() int64 // guarded by mu; see countAsFree
+	obsolete  func() int64 // guarded by mu; see countAsFree
 }
+
+// NewReserve returns the Reserve of a data directory. ballast says whether it keeps a ballast file.
+func NewReserve(fs engine.FS, dir string, ballast bool) *Reserve {
+	return &Reserve{fs: fs, dir: dir, ballast: ballast}
+}
+
+// Size returns the size of the file system, 0 if it reports none.
+func (r *Reserve) Size() int64 { return r.current().size }
+
+// Floor returns the last bytes of the disk, which tables cannot take.
+func (r *Reserve) Floor() int64 { return floorOf(r.Size()) }
 
 // countAsFree sets the function that returns the bytes that are about to be free, because compactions
 // replace them. The reserve is there for these, so they do not cause a refusal of writes.
-func (r *diskReserve) countAsFree(passing func() int64) {
+func (r *Reserve) countAsFree(obsolete func() int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.passing = passing
+	r.obsolete = obsolete
 }
 
 // current returns the state of the disk. While one caller reads it, the others get the old state.
-func (r *diskReserve) current() diskState {
+func (r *Reserve) current() diskState {
 	if r.mu.TryLock() {
 		if now := time.Now(); r.read.IsZero() || now.Sub(r.read) >= reserveFresh {
 			r.read = now
-			r.last.Store(r.lookLocked())
+			r.last.Store(r.readLocked())
 		}
 		r.mu.Unlock()
 	}
@@ -96,7 +108,7 @@ func (r *diskReserve) current() diskState {
 	return diskState{}
 }
 
-func (r *diskReserve) lookLocked() *diskState {
+func (r *Reserve) readLocked() *diskState {
 	last := r.last.Load()
 	if r.ballast && last == nil {
 		_ = r.fs.Remove(r.fs.PathJoin(r.dir, ballastFile)) // an earlier process's may be incomplete
@@ -110,8 +122,8 @@ func (r *diskReserve) lookLocked() *diskState {
 	if r.ballast && !r.allocated {
 		room -= ballastOf(s.size) // deleting the ballast makes no room for more data
 	}
-	if r.passing != nil && reserve/2 <= room && room < 2*reserve {
-		room += r.passing()
+	if r.obsolete != nil && reserve/2 <= room && room < 2*reserve {
+		room += r.obsolete()
 	}
 	resume := reserve
 	if last != nil && last.level >= levelRefusesClients {
@@ -152,14 +164,14 @@ func allocate(fs engine.FS, path string, bytes int64) {
 }
 
 // forClients returns an error if clients' writes that add data are refused.
-func (r *diskReserve) forClients() error { return r.refusing(levelRefusesClients) }
+func (r *Reserve) forClients() error { return r.refusing(levelRefusesClients) }
 
-// forEntries returns an error if such writes are refused from other nodes' leaders too.
-func (r *diskReserve) forEntries() error { return r.refusing(levelRefusesEntries) }
+// ForEntries returns an error if such writes are refused from other nodes' leaders too.
+func (r *Reserve) ForEntries() error { return r.refusing(levelRefusesEntries) }
 
 const fullHelp = "delete keys, add a node, or enlarge the disk"
 
-func (r *diskReserve) refusing(from diskLevel) error {
+func (r *Reserve) refusing(from diskLevel) error {
 	if r.current().level < from {
 		return nil
 	}
@@ -167,16 +179,16 @@ func (r *diskReserve) refusing(from diskLevel) error {
 }
 
 // Left implements raftnode.Reserve.
-func (r *diskReserve) Left() bool { return r.current().level < levelExhausted }
+func (r *Reserve) Left() bool { return r.current().level < levelExhausted }
 
 // AddsData implements raftnode.Reserve.
-func (r *diskReserve) AddsData(command []byte) bool {
+func (r *Reserve) AddsData(command []byte) bool {
 	var c kvpb.Command
 	return proto.Unmarshal(command, &c) != nil || addsData(&c)
 }
 
-// logBudget returns the bounds of the Raft logs that suit the disk.
-func (r *diskReserve) logBudget() raftnode.LogBudget {
+// LogBudget returns the bounds of the Raft logs that suit the disk.
+func (r *Reserve) LogBudget() raftnode.LogBudget {
 	s, b := r.current(), raftnode.DefaultLogBudget
 	if s.size == 0 {
 		return b
@@ -189,17 +201,17 @@ func (r *diskReserve) logBudget() raftnode.LogBudget {
 	return b
 }
 
-// isFull reports whether an error was caused by a full disk.
-func isFull(err error) bool {
+// IsFull reports whether an error was caused by a full disk.
+func IsFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || kv.CodeOf(err) == kv.CodeStorageFull
 }
 
 // reservePoll is how often a node that has stopped looks whether it may start.
 const reservePoll = time.Second
 
-// awaitReserve deletes the ballast of a data directory, and returns when the floor is free, or ctx's
+// Await deletes the ballast of a data directory, and returns when the floor is free, or ctx's
 // error.
-func awaitReserve(ctx context.Context, fs engine.FS, dir string, why error, log *slog.Logger) error {
+func Await(ctx context.Context, fs engine.FS, dir string, why error, log *slog.Logger) error {
 	log.Error("the disk is full: the node has stopped and restarts when there is free space", "dir", dir, "err", why.Error())
 	_ = fs.Remove(fs.PathJoin(dir, ballastFile)) // it may be gone already
 	tick := time.NewTicker(reservePoll)
