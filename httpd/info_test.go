@@ -97,7 +97,8 @@ func TestMetricsAreDelegated(t *testing.T) {
 // meet is left out; those within and between nodes are named here.
 func TestLimitsAreAllServed(t *testing.T) {
 	inside := map[string]bool{"EntryBytesMax": true, "EntryGroupBytesMax": true, "EntryCommandsMax": true, "EntriesPerAppendMax": true, "FrameBytesMax": true,
-		"ChildStartIndex": true, "ChildStartTerm": true, "DiskReserveBytes": true, "LockedKeysMax": true, "RevisionMax": true}
+		"ChildStartIndex": true, "ChildStartTerm": true, "DiskReserveBytes": true, "LockedKeysMax": true, "RevisionMax": true,
+		"QuotaBytesMax": true} // quota_bytes_max is LargeQuotaBytesMax
 	f, err := parser.ParseFile(token.NewFileSet(), "../kv/limits.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -142,8 +142,8 @@ func orderedKeyspace(k kv.KeyspaceInfo, o *api.KeyspaceOrder) (kv.KeyspaceInfo, 
 		return k, invalid("prefix and prefix_b64 do not go together")
 	case len(k.Prefix) == 0:
 		return k, invalid("prefix: must not be empty")
-	case w.QuotaBytes < 1 || w.QuotaBytes > kv.QuotaBytesMax:
-		return k, invalid("quota_bytes: want 1 to " + strconv.FormatInt(kv.QuotaBytesMax, 10))
+	case w.QuotaBytes < 1 || w.QuotaBytes > kv.LargeQuotaBytesMax:
+		return k, invalid("quota_bytes: want 1 to " + strconv.FormatInt(kv.LargeQuotaBytesMax, 10))
 	case w.DefaultTtlMs < 0 || w.DefaultTtlMs > kv.TTLMax.Milliseconds():
 		return k, invalid("default_ttl: want 0 to " + kv.Duration(kv.TTLMax).String())
 	case w.HistoryMs < 0 || w.HistoryMs > kv.HistoryMax.Milliseconds():

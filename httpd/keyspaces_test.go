@@ -38,7 +38,7 @@ func TestKeyspacesAreShownToThoseWhoMayReadThem(t *testing.T) {
 func TestBadOrdersOfKeyspaces(t *testing.T) {
 	g := newGuardedRig(t)
 	for _, body := range []string{
-		`{"quota":1}`, `{} {}`, `{"prefix":""}`, `{"prefix":"a","prefix_b64":"YQ=="}`, `{"quota_bytes":0}`, `{"quota_bytes":9000000000}`,
+		`{"quota":1}`, `{} {}`, `{"prefix":""}`, `{"prefix":"a","prefix_b64":"YQ=="}`, `{"quota_bytes":0}`, `{"quota_bytes":140000000000}`,
 		`{"default_ttl":"-1s"}`, `{"history":"31d"}`, `{"stage":"dropping"}`,
 	} {
 		g.want(g.as("admin", "PUT", "/v1/keyspaces/k8s", body), 400, "invalid", "not-applied")

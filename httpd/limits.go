@@ -50,7 +50,7 @@ var fixedLimits = map[string]int64{
 	"keyspaces_max":              kv.KeyspacesMax,
 	"keyspace_name_bytes_max":    kv.KeyspaceNameBytesMax,
 	"quota_bytes_default":        kv.QuotaBytesDefault,
-	"quota_bytes_max":            kv.QuotaBytesMax,
+	"quota_bytes_max":            kv.LargeQuotaBytesMax,
 	"leases_max":                 kv.LeasesMax,
 	"lease_ttl_min_ms":           kv.LeaseTTLMin.Milliseconds(),
 	"lease_ttl_max_ms":           kv.LeaseTTLMax.Milliseconds(),

@@ -87,8 +87,8 @@ func CheckKeyspace(k *kvpb.Keyspace) error {
 		return invalid("a keyspace needs a name of 1 to %d bytes", KeyspaceNameBytesMax)
 	case k.Stage < kvpb.KeyspaceStage_STAGE_LOADING || k.Stage > kvpb.KeyspaceStage_STAGE_DROPPING:
 		return invalid("a keyspace is loading, open or dropping")
-	case k.QuotaBytes < 1 || k.QuotaBytes > QuotaBytesMax:
-		return invalid("a quota of %d bytes; want 1 to %d", k.QuotaBytes, int64(QuotaBytesMax))
+	case k.QuotaBytes < 1 || k.QuotaBytes > LargeQuotaBytesMax:
+		return invalid("a quota of %d bytes; want 1 to %d", k.QuotaBytes, int64(LargeQuotaBytesMax))
 	case k.DefaultTtlMs < 0 || k.DefaultTtlMs > TTLMax.Milliseconds():
 		return invalid("a default time to live of %d ms; want 0 to %d", k.DefaultTtlMs, TTLMax.Milliseconds())
 	case k.HistoryMs < 0 || k.HistoryMs > HistoryMax.Milliseconds():

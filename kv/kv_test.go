@@ -190,6 +190,7 @@ func TestClusterConfigIsValidated(t *testing.T) {
 		"backup_every":       func(c *ClusterConfig) { c.BackupEvery = 1 },
 		"split_bytes":        func(c *ClusterConfig) { c.SplitBytes, c.MergeBytes = 1, 0 },
 		"split_load":         func(c *ClusterConfig) { c.SplitLoad = math.NaN() },
+		"grow_bytes":         func(c *ClusterConfig) { c.GrowBytes = c.SplitBytes - 1 },
 		"merge_bytes":        func(c *ClusterConfig) { c.MergeBytes = c.SplitBytes/MergeShare + 1 },
 		"leader_zone":        func(c *ClusterConfig) { c.LeaderZone = strings.Repeat("z", ZoneBytesMax+1) },
 		"snapshot_rate":      func(c *ClusterConfig) { c.SnapshotRate = -1 },

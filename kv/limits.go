@@ -153,9 +153,11 @@ const (
 	KeyspacesMax         = 256
 	KeyspaceNameBytesMax = 63
 
-	// QuotaBytesDefault and QuotaBytesMax bound the live keys and values of a keyspace.
-	QuotaBytesDefault = 2 << 30
-	QuotaBytesMax     = 8 << 30
+	// A quota bounds the live keys and values of a keyspace. Every cluster allows QuotaBytesMax, and
+	// one at Level4 allows LargeQuotaBytesMax.
+	QuotaBytesDefault  = 2 << 30
+	QuotaBytesMax      = 8 << 30
+	LargeQuotaBytesMax = 128 << 30
 
 	// LeasesMax bounds the leases of a keyspace. LeaseTTLMax is etcd's.
 	LeasesMax   = 100_000

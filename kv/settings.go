@@ -16,6 +16,7 @@ type ClusterConfig struct {
 	History           Duration `json:"history"`
 	BackupEvery       Duration `json:"backup_every"`
 	SplitBytes        int64    `json:"split_bytes"`
+	GrowBytes         int64    `json:"grow_bytes"`
 	SplitLoad         float64  `json:"split_load"`
 	MergeBytes        int64    `json:"merge_bytes"`
 	AutoBalance       bool     `json:"auto_balance"`
@@ -33,6 +34,7 @@ type ConfigChange struct {
 	History           *Duration `json:"history,omitempty"`
 	BackupEvery       *Duration `json:"backup_every,omitempty"`
 	SplitBytes        *int64    `json:"split_bytes,omitempty"`
+	GrowBytes         *int64    `json:"grow_bytes,omitempty"`
 	SplitLoad         *float64  `json:"split_load,omitempty"`
 	MergeBytes        *int64    `json:"merge_bytes,omitempty"`
 	AutoBalance       *bool     `json:"auto_balance,omitempty"`
@@ -42,6 +44,12 @@ type ConfigChange struct {
 	MovesPerCluster   *int      `json:"moves_per_cluster,omitempty"`
 	AutoFinalize      *bool     `json:"auto_finalize,omitempty"`
 }
+
+// splitBytesDefault is also the least grow_bytes.
+const (
+	splitBytesDefault = 256 << 20
+	growBytesMax      = 128 << 30
+)
 
 // DefaultClusterConfig returns the settings of a new cluster.
 //
@@ -54,7 +62,8 @@ func DefaultClusterConfig() ClusterConfig {
 		ReplicationFactor: 3,
 		DeadGrace:         Duration(5 * time.Minute),
 		History:           Duration(10 * time.Minute),
-		SplitBytes:        256 << 20,
+		SplitBytes:        splitBytesDefault,
+		GrowBytes:         16 << 30,
 		SplitLoad:         5000,
 		MergeBytes:        16 << 20,
 		AutoBalance:       true,
@@ -121,6 +130,13 @@ var Settings = []Setting{
 		Field: func(c *ClusterConfig) any { return &c.SplitBytes },
 		valid: func(c *ClusterConfig) bool { return c.SplitBytes == 0 || c.SplitBytes >= SplitBytesMin },
 		want:  fmt.Sprintf("0 (never) or at least %d", SplitBytesMin),
+	}, {
+		Name: "grow_bytes", Help: "with the default split_bytes, shards grow with a node's data up to this size; 0 = never", Optional: true,
+		Field: func(c *ClusterConfig) any { return &c.GrowBytes },
+		valid: func(c *ClusterConfig) bool {
+			return c.GrowBytes == 0 || splitBytesDefault <= c.GrowBytes && c.GrowBytes <= growBytesMax
+		},
+		want: "0 (never), or 256MiB to 128GiB",
 	}, {
 		Name: "split_load", Help: "a shard whose leader serves more operations per second may split; 0 = never by load",
 		Field: func(c *ClusterConfig) any { return &c.SplitLoad },

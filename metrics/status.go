@@ -160,7 +160,7 @@ func placementReadings() []reading[Placement] {
 			func(p *Placement) float64 { return p.OldestChange.Seconds() }),
 		gaugeOf("quorate_placement_oldest_operation_seconds", "Age of the oldest running operation, 0 without one.",
 			func(p *Placement) float64 { return p.OldestOperation.Seconds() }),
-		gaugeOf("quorate_placement_split_bytes", "The setting split_bytes: a larger shard splits; 0 = never by size.",
+		gaugeOf("quorate_placement_split_bytes", "The size above which a shard splits at present; 0 = never by size.",
 			func(p *Placement) float64 { return float64(p.SplitBytes) }),
 	}
 }

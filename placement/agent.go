@@ -313,8 +313,8 @@ func (a *agent) onAdmin(_ kv.NodeID, req []byte, reply func([]byte, error)) {
 		return
 	}
 	timeout := plan.StepTimeout
-	if a := in.GetShard().GetAction(); a == metapb.ShardAction_SHARD_SPLIT || a == metapb.ShardAction_SHARD_RECOVER {
-		timeout = plan.LongTimeout
+	if do := in.GetShard().GetAction(); do == metapb.ShardAction_SHARD_SPLIT || do == metapb.ShardAction_SHARD_RECOVER {
+		timeout = plan.LongTimeout + plan.ReadTime(stateOf(a.replicas, kv.ShardID(in.GetShard().Shard)).Bytes)
 	}
 	a.workers.serve(timeout, reply, func(ctx context.Context) ([]byte, error) {
 		answer := &metapb.AdminAnswer{}

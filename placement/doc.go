@@ -45,7 +45,7 @@
 //
 // P8. Balancing replicas lowers the pair (sum of squared replica counts, sum of squared bytes) in
 // lexicographic order, where changes under way count as done, and never costs a shard a zone. So it
-// ends, too. A shard that splits is at least four times as large as one that merges, so neither
+// ends, too. A merged shard has at most two thirds of the size at which shards split, so neither
 // undoes the other.
 //
 // P9. Two replicas of a shard share a zone only while fewer zones than replicas have nodes that

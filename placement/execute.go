@@ -219,10 +219,18 @@ func changeMembers(ctx context.Context, actions Actions, shard kv.ShardID, answe
 
 // frozenHere returns the index at which this node's replica froze, 0 if it did not.
 func frozenHere(replicas Replicas, shard kv.ShardID) (uint64, error) {
-	for _, s := range replicas.States() {
-		if s.Status.ID.Shard == shard {
-			return s.FrozenIndex, nil
-		}
+	if s := stateOf(replicas, shard); s.Status.ID.Shard != 0 {
+		return s.FrozenIndex, nil
 	}
 	return 0, &kv.Error{Code: kv.CodeNoReplica, Outcome: kv.OutcomeNotApplied, Shard: shard}
+}
+
+// stateOf returns the state of this node's replica of a shard, or the zero value.
+func stateOf(replicas Replicas, shard kv.ShardID) ReplicaState {
+	for _, s := range replicas.States() {
+		if s.Status.ID.Shard == shard {
+			return s
+		}
+	}
+	return ReplicaState{}
 }

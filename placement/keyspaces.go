@@ -57,6 +57,9 @@ func keyspaceInfo(state *meta.State, r *metapb.Rule) kv.KeyspaceInfo {
 // SetKeyspace creates a keyspace or changes it, and returns when its shard is as wanted. A keyspace
 // that exists keeps its prefix if that is empty, and its stage if none is wanted.
 func (c *Control) SetKeyspace(ctx context.Context, prefix []byte, wanted *kvpb.Keyspace) error {
+	if err := c.fresh(ctx).AllowQuota(wanted.GetQuotaBytes()); err != nil {
+		return err // a meta leader of an older release would not name the level
+	}
 	return c.changeKeyspace(ctx, &metapb.ControlRequest{Method: methodSetKeyspace,
 		Keyspace: &metapb.SetKeyspace{Prefix: prefix, Wanted: wanted}})
 }

@@ -89,6 +89,9 @@ func errOlderRelease(node string) error {
 // allowConfig makes sure that every node can store the settings. Older releases do not know
 // auto_finalize, and setting it asks for the level to rise anyway.
 func (c *Control) allowConfig(ctx context.Context, config kv.ClusterConfig) error {
+	if meta.ConfigToProto(config).GrowBytes != nil && c.fresh(ctx).Level() < kv.Level4 {
+		return meta.NeedsLevel("changing grow_bytes", kv.Level4)
+	}
 	if !config.AutoFinalize {
 		return nil
 	}

@@ -82,7 +82,7 @@ type keyspaceFlags struct {
 
 func (k *keyspaceFlags) addTo(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.Var(&k.quota, "quota", "limit for live keys and values, at most 8GiB (a new keyspace: 2GiB)")
+	flags.Var(&k.quota, "quota", "limit for live keys and values, at most 128GiB (a new keyspace: 2GiB)")
 	flags.Var(&k.defaultTTL, "default-ttl", "let keys that are put without a TTL or a lease expire after this time; 0s = never")
 	flags.Var(&k.history, "history", "keep old revisions this long, if that is longer than the setting history")
 }

@@ -20,9 +20,9 @@ const (
 	stageDropping = "dropping"
 )
 
-// loadingQuota is the quota of a keyspace during a restore. Its own may be less than its size, because a
-// quota can be lowered at any time.
-const loadingQuota int64 = kv.QuotaBytesMax
+// loadingQuotas are the quotas of a keyspace during a restore: it gets the first that the cluster allows.
+// Its own may be less than its size, because a quota can be lowered at any time.
+var loadingQuotas = []int64{kv.LargeQuotaBytesMax, kv.QuotaBytesMax}
 
 // errKeyspacesChanged is returned if the keyspaces change while keys are read. A base and the changes
 // that join it all have the same keyspaces.
@@ -120,7 +120,7 @@ func (r *restorer) planKeyspaces(ctx context.Context, c *client.Client, all []Ke
 			return fmt.Errorf("the cluster has a keyspace %[1]s already: 'quorate keyspaces drop %[1]s' deletes it", k.Name)
 		default:
 			l.loader = &bulk.Loader{Client: c, Keyspace: k.Name}
-			if i >= 0 && existing[i].QuotaBytes != loadingQuota { // an operator may have raised it
+			if i >= 0 && !slices.Contains(loadingQuotas, existing[i].QuotaBytes) { // an operator may have raised it
 				l.QuotaBytes = max(l.QuotaBytes, existing[i].QuotaBytes)
 			}
 		}
@@ -135,8 +135,18 @@ func (r *restorer) createKeyspaces(ctx context.Context, c *client.Client) error 
 		if k.loader == nil {
 			continue
 		}
-		order := client.KeyspaceOrder{PrefixB64: k.Prefix, Stage: stageLoading, QuotaBytes: new(loadingQuota), DefaultTTL: &k.DefaultTTL, History: &k.History}
-		if err := setKeyspace(ctx, c, k.Name, order); err != nil {
+		var err error
+		for _, quota := range loadingQuotas {
+			if quota < k.QuotaBytes {
+				break // the keyspace could not be opened after the load
+			}
+			order := client.KeyspaceOrder{PrefixB64: k.Prefix, Stage: stageLoading, QuotaBytes: &quota, DefaultTTL: &k.DefaultTTL, History: &k.History}
+			var e *client.Error
+			if err = setKeyspace(ctx, c, k.Name, order); !errors.As(err, &e) || e.Retryable {
+				break
+			}
+		}
+		if err != nil {
 			return err
 		}
 	}

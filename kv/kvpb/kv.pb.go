@@ -3469,7 +3469,7 @@ type Keyspace struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Stage        KeyspaceStage          `protobuf:"varint,2,opt,name=stage,proto3,enum=quorate.kv.KeyspaceStage" json:"stage,omitempty"`
-	QuotaBytes   int64                  `protobuf:"varint,3,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`         // of live keys, with their prefix, and values; 1 to kv.QuotaBytesMax
+	QuotaBytes   int64                  `protobuf:"varint,3,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`         // of live keys, with their prefix, and values; 1 to kv.LargeQuotaBytesMax
 	DefaultTtlMs int64                  `protobuf:"varint,4,opt,name=default_ttl_ms,json=defaultTtlMs,proto3" json:"default_ttl_ms,omitempty"` // of a key that is put with neither a TTL nor a lease; 0 = none
 	HistoryMs    int64                  `protobuf:"varint,5,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`            // counts where it is longer than the cluster's
 	// It is loading because it was recovered. Nothing is to be loaded, and the sweeper opens it.

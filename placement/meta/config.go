@@ -18,17 +18,28 @@ func CheckConfig(c kv.ClusterConfig) error {
 	return nil
 }
 
+// growBytesAbsent is the grow_bytes of settings that do not store it. Only another value needs kv.Level4.
+const growBytesAbsent = 16 << 30
+
 func ConfigToProto(c kv.ClusterConfig) *metapb.ClusterConfig {
+	var grow *int64
+	if c.GrowBytes != growBytesAbsent {
+		grow = &c.GrowBytes
+	}
 	return &metapb.ClusterConfig{
 		Revision: c.Revision, ReplicationFactor: uint32(c.ReplicationFactor), DeadGraceMs: time.Duration(c.DeadGrace).Milliseconds(),
 		HistoryMs: time.Duration(c.History).Milliseconds(), BackupEveryMs: time.Duration(c.BackupEvery).Milliseconds(),
 		SplitBytes: c.SplitBytes, SplitLoad: c.SplitLoad, MergeBytes: c.MergeBytes, AutoBalance: c.AutoBalance,
-		LeaderZone: c.LeaderZone, SnapshotRate: c.SnapshotRate,
+		LeaderZone: c.LeaderZone, SnapshotRate: c.SnapshotRate, GrowBytes: grow,
 		MovesPerNode: uint32(c.MovesPerNode), MovesPerCluster: uint32(c.MovesPerCluster), AutoFinalize: c.AutoFinalize,
 	}
 }
 
 func ConfigFromProto(c *metapb.ClusterConfig) kv.ClusterConfig {
+	grow := int64(growBytesAbsent)
+	if c != nil && c.GrowBytes != nil {
+		grow = *c.GrowBytes
+	}
 	return kv.ClusterConfig{
 		Revision: c.GetRevision(), ReplicationFactor: int(c.GetReplicationFactor()),
 		DeadGrace: durationOf(c.GetDeadGraceMs(), kv.DeadGraceMax),
@@ -36,7 +47,7 @@ func ConfigFromProto(c *metapb.ClusterConfig) kv.ClusterConfig {
 		History:     cmp.Or(durationOf(c.GetHistoryMs(), kv.HistoryMax), kv.DefaultClusterConfig().History),
 		BackupEvery: durationOf(c.GetBackupEveryMs(), kv.BackupEveryMax),
 		SplitBytes:  c.GetSplitBytes(), SplitLoad: c.GetSplitLoad(), MergeBytes: c.GetMergeBytes(), AutoBalance: c.GetAutoBalance(),
-		LeaderZone: c.GetLeaderZone(), SnapshotRate: c.GetSnapshotRate(),
+		LeaderZone: c.GetLeaderZone(), SnapshotRate: c.GetSnapshotRate(), GrowBytes: grow,
 		MovesPerNode: int(c.GetMovesPerNode()), MovesPerCluster: int(c.GetMovesPerCluster()), AutoFinalize: c.GetAutoFinalize(),
 	}
 }

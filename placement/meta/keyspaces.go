@@ -93,7 +93,18 @@ func (s *State) checkKeyspace(old, r *metapb.Rule) error {
 	if err := kv.CheckKeyspace(wanted); err != nil {
 		return err
 	}
+	if err := s.AllowQuota(wanted.QuotaBytes); err != nil {
+		return err
+	}
 	return s.checkRule(r)
+}
+
+// AllowQuota returns an error if the cluster's level is too low for a quota.
+func (s *State) AllowQuota(bytes int64) error {
+	if bytes > kv.QuotaBytesMax && s.Level() < kv.Level4 {
+		return NeedsLevel("a quota above 8 GiB", kv.Level4)
+	}
+	return nil
 }
 
 // beginKeyspace stores a record that is not shared yet. An operation that is still running continues

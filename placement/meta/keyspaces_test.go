@@ -56,4 +56,12 @@ func TestLifeOfAKeyspace(t *testing.T) {
 	if !s.Rule("a").Keyspace.Lift {
 		t.Error("a name that is used again begins at revision 1")
 	}
+
+	large := set("b", "b/", 0)
+	large.GetSetKeyspace().Wanted.QuotaBytes = kv.LargeQuotaBytesMax
+	do(kv.CodeConflict, large)
+	s.entryFormat = uint32(kv.Level4)
+	do("", large)
+	large.GetSetKeyspace().Wanted.QuotaBytes++
+	do(kv.CodeInvalid, large)
 }

@@ -143,6 +143,11 @@ func (s *State) checkRule(r *metapb.Rule) error {
 var ErrRulesNeedLevel = kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied,
 	"rules and keyspaces need level %d: upgrade all nodes, then run `quorate upgrade finalize`", kv.Level3)
 
+// NeedsLevel returns the error for something that the cluster's level does not allow yet.
+func NeedsLevel(what string, level kv.Level) *kv.Error {
+	return kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "%s needs level %d: upgrade all nodes, then run `quorate upgrade finalize`", what, level)
+}
+
 // RuleText names a record in messages.
 func RuleText(r *metapb.Rule) string {
 	if r.Keyspace != nil {

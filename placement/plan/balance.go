@@ -10,8 +10,12 @@ import (
 )
 
 // bytesShare is how far two nodes may differ in bytes, as a fraction of the average, before
-// replicas move. A difference of one shard is always accepted.
-const bytesShare = 0.2
+// replicas move. A difference of one shard is always accepted. Once shards have grown, the fraction is
+// grownShare: disks are then large, and an uneven share of them is worth more.
+const (
+	bytesShare = 0.2
+	grownShare = 0.1
+)
 
 // bytesLeast is the smallest difference in bytes that is worth a move. The reports of two nodes are
 // not simultaneous, so smaller differences mean nothing.
@@ -126,7 +130,11 @@ func (v *clusterView) evenBytes(nodes []*nodeView) bool {
 	for i := range v.shards {
 		largest = max(largest, v.shards[i].bytes)
 	}
-	enough := max(int64(bytesShare*float64(total)/float64(len(nodes))), largest, bytesLeast)
+	share := bytesShare
+	if v.sizes.grown {
+		share = grownShare
+	}
+	enough := max(int64(share*float64(total)/float64(len(nodes))), largest, bytesLeast)
 	sorted := slices.SortedStableFunc(slices.Values(nodes), func(x, y *nodeView) int { return cmp.Compare(x.bytes, y.bytes) })
 	const ends = 4 // of the fullest and of the emptiest nodes are considered
 	for i := len(sorted) - 1; i > 0 && i >= len(sorted)-ends; i-- {
@@ -148,11 +156,12 @@ func (v *clusterView) evenBytes(nodes []*nodeView) bool {
 func (v *clusterView) exchange(from, to *nodeView) bool {
 	gap := from.bytes - to.bytes
 	var there, back *shardView
-	// What moves is between an eighth and seven eighths of the gap: less is not worth
-	// the copying, more would turn the gap around.
-	best := gap/2 - gap/8 + 1
+	// More than seven eighths of the gap would turn it around. A shift is worth the copying if it is
+	// an eighth of the gap, or a quarter of the shard: a gap may be that of many shards.
+	best := gap / 2
 	consider := func(s, q *shardView, shift int64) {
-		if off := max(gap/2-shift, shift-gap/2); off < best {
+		worth := shift >= min(gap/8, max(s.bytes/4, bytesLeast)) && shift <= gap-gap/8
+		if off := max(gap/2-shift, shift-gap/2); worth && off < best {
 			there, back, best = s, q, off
 		}
 	}

@@ -28,7 +28,7 @@ func NewFigures(in *Input) Figures {
 	}
 	out.OldestChange, out.OldestOperation = s.Ages(in.Now)
 	v := newClusterView(in)
-	out.SplitBytes = v.cfg.SplitBytes
+	out.SplitBytes = v.sizes.split
 	for i := range v.shards {
 		shard := &v.shards[i]
 		if v.liveVoters(shard) < shard.rule.copies {

@@ -30,3 +30,13 @@ func TestSplitByLoadNeedsATaker(t *testing.T) {
 		})
 	}
 }
+
+func TestNoSplitForCoresAmongManyReplicas(t *testing.T) {
+	for replicas, want := range map[int]int{replicasFew - 1: 1, replicasFew: 0} {
+		in := newSizeWorld(t, 3, replicas, 0).input()
+		in.replicaReport(1, kv.FirstDataShard).Writes = (coreShare + 1) * in.State.Config().SplitLoad
+		if got := (&planWorld{in: in}).planned(StepBeginSplit); len(got) != want {
+			t.Errorf("%d replicas on a node: planned %v, want %d splits", replicas, got, want)
+		}
+	}
+}

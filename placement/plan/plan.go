@@ -96,7 +96,7 @@ const (
 	FlapRest     = time.Minute      // likewise for a node that was dead before
 	StageTrips   = 8                // round trips between nodes that a step or a stage of a merge may take in addition
 	StepTimeout  = 10 * time.Second // for a step
-	LongTimeout  = time.Minute      // for a step that splits or merges
+	LongTimeout  = time.Minute      // for a step that reads a shard, beyond ReadTime
 	StepsAtOnce  = 32               // concurrent steps
 	TransferRest = 10 * time.Second // minimum interval between transfers of a shard's leadership
 
@@ -129,8 +129,8 @@ func Next(in Input) []Step {
 	v.carryRecoveries()
 	v.planBoundaries()
 	v.planRepairs()
-	v.planSplits()
-	v.planMerges()
+	v.planSplits(splitsAtOnce)
+	v.planMerges(v.mergesAtOnce())
 	v.planBalance()
 	v.steps = append(v.steps, planLeaders(v)...)
 	v.endRebalance()

@@ -169,17 +169,21 @@ func (f *findings) withoutLeader(g *groups) {
 // changes reports moves, splits and merges that take much longer than they should.
 func (f *findings) changes() {
 	for _, m := range f.in.State.Moves() {
-		if f.age(m.SinceMs) > slowMove {
+		if f.age(m.SinceMs) > slowMove+f.copyTime(f.shard(m.Shard)) {
 			f.add(kv.SeverityWarning, &metapb.Problem{Code: "move-slow", Shard: m.Shard, Node: m.Add.GetNode(), SinceMs: m.SinceMs,
 				Summary: fmt.Sprintf("shard %d: %s takes long: %s", m.Shard, f.in.State.MoveText(m), cmp.Or(f.in.whyWaiting(kv.ShardID(m.Shard)), moveDetail(f.in, m))),
 				Help:    "see the logs of both nodes, or raise the setting snapshot_rate", Command: "quorate config"})
 		}
 	}
 	for _, s := range f.in.State.Splits() {
-		if f.under(splitKey(s), s.SinceMs) > slowSplit {
+		var reading time.Duration
+		if shard := f.shard(s.Shard); shard != nil {
+			reading = ReadTime(shard.bytes)
+		}
+		if f.under(splitKey(s), s.SinceMs) > slowSplit+reading {
 			f.add(kv.SeverityWarning, &metapb.Problem{Code: "split-slow", Shard: s.Shard, SinceMs: s.SinceMs,
 				Summary: fmt.Sprintf("the split of shard %d takes long: %s", s.Shard, cmp.Or(f.in.whyWaiting(kv.ShardID(s.Shard)), "its leader has not carried it out yet")),
-				Help:    fmt.Sprintf("nothing, if the shard has a leader: the split is given up after %s", splitMax)})
+				Help:    fmt.Sprintf("nothing, if the shard has a leader: the split is given up after %s", splitMax+2*reading)})
 		}
 	}
 	f.frozen()

@@ -2,7 +2,9 @@ package plan
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -15,11 +17,11 @@ import (
 
 const (
 	splitsAtOnce = 8
-	mergesAtOnce = 1 // of the planner's own
-	// splitMax is how long a split may take before it is abandoned.
+	mergesMost   = 8 // of the planner's own, at once
+	// splitMax is how long a split may take before it is abandoned, beyond the time to read the shard.
 	splitMax = 5 * time.Minute
 	// alignMax is how long a merge may wait for its shards to have their replicas on
-	// the same nodes.
+	// the same nodes, beyond the time to copy them.
 	alignMax = 30 * time.Minute
 	// coldShare: shards merge if together they take less than such a part of what
 	// would split them; coldLoad counts if nothing splits by load.
@@ -36,12 +38,12 @@ func (v *clusterView) carrySplits() {
 		}
 		done := s.record.Current.Generation > c.Generation // its child's report is all that is missing
 		switch {
-		case v.under(splitKey(c), c.SinceMs) > splitMax:
+		case v.under(splitKey(c), c.SinceMs) > splitMax+2*ReadTime(s.bytes):
 			why := "it was not carried out in time"
 			v.propose(StepEndSplit, s, &metapb.Command{Body: &metapb.Command_EndSplit{
 				EndSplit: &metapb.EndSplit{Shard: c.Shard, Child: c.Child, Error: why}}}, why, "give up the split of shard "+s.id.String())
 		case !done && s.leader != nil:
-			v.steps = append(v.steps, Step{Kind: StepSplit, Shard: s.id, From: kv.NodeID(s.leader.node.Id), Split: c})
+			v.steps = append(v.steps, Step{Kind: StepSplit, Shard: s.id, From: kv.NodeID(s.leader.node.Id), Split: c, Bytes: s.bytes})
 		}
 	}
 }
@@ -96,7 +98,7 @@ func (v *clusterView) under(key ChangeKey, ms int64) time.Duration {
 
 // planSplits begins to split the shards that are too large, and those that take
 // much more than their share of the load.
-func (v *clusterView) planSplits() {
+func (v *clusterView) planSplits(atOnce int) {
 	under := len(v.in.State.Splits())
 	total, nodes := 0.0, 0
 	for i := range v.shards {
@@ -109,13 +111,13 @@ func (v *clusterView) planSplits() {
 	}
 	for i := range v.shards {
 		s := &v.shards[i]
-		if under >= splitsAtOnce {
+		if under >= atOnce {
 			return
 		}
 		if s.busy || s.leader == nil || v.in.State.IsKeyspace(s.record.Current) {
 			continue
 		}
-		large := v.cfg.SplitBytes > 0 && s.bytes > v.cfg.SplitBytes
+		large := v.sizes.split > 0 && s.bytes > v.sizes.split && !v.sizes.unknown
 		hot := v.cfg.SplitLoad > 0 && s.load > v.cfg.SplitLoad && nodes > 1 && s.load*float64(nodes) > total &&
 			v.in.Now.Sub(v.in.Leads[s.id].Since) >= hotAfter && v.splitHelps(s)
 		if !large && !hot {
@@ -179,7 +181,7 @@ func AdvanceMerge(m *metapb.Merge, to metapb.MergeStage, index uint64, why strin
 func (v *clusterView) align(m *metapb.Merge, left, right *shardView) {
 	l, r := left.record.Current, right.record.Current
 	switch {
-	case v.under(mergeKey(m), m.SinceMs) > alignMax:
+	case v.under(mergeKey(m), m.SinceMs) > alignMax+time.Duration(len(l.Replicas))*v.copyTime(right):
 		v.advance(m, right, metapb.MergeStage_MERGE_ENDED, "their replicas were not on the same nodes in time")
 		return
 	case v.in.State.IsRuleEnd(r.Start):
@@ -326,35 +328,79 @@ func (v *clusterView) unfreezeStrays() {
 	}
 }
 
-// planMerges begins to merge two small, cold neighbours. Three rules keep shards from splitting and
-// merging in turns: the result is at most a quarter of what would split, by size and by load;
-// neither shard has changed for a while; and the cluster keeps at least its initial number of
-// shards.
-func (v *clusterView) planMerges() {
+// mergesAtOnce returns how many merges of its own the planner runs. A cluster with too many shards
+// may need thousands, and the limits of moves bound what they copy.
+func (v *clusterView) mergesAtOnce() int {
+	if v.sizes.crowded {
+		return mergesMost
+	}
+	return 1
+}
+
+// planMerges begins to merge small, cold neighbours, first those that need the least copying. Three
+// rules keep shards from splitting and merging in turns: the result is well below what would split, by
+// size and by load; neither shard has changed for a while; and the cluster keeps at least its initial
+// number of shards.
+func (v *clusterView) planMerges(atOnce int) {
 	s := v.in.State
-	if v.cfg.MergeBytes == 0 || !v.balancing() || len(s.Merges()) >= mergesAtOnce || v.freeShards() <= max(1, len(s.Settings().SplitPoints)+1) {
+	if v.sizes.merge == 0 || !v.balancing() {
 		return
 	}
+	left := min(atOnce, v.freeShards()-len(s.Settings().SplitPoints)-1) - len(s.Merges())
+	if left <= 0 {
+		return
+	}
+	pairs := v.smallPairs()
+	slices.SortStableFunc(pairs, func(a, b pair) int { return cmp.Compare(a.copied, b.copied) })
+	for _, p := range pairs {
+		if !v.isStable(p.left) || !v.isStable(p.right) { // this is what takes long
+			continue
+		}
+		p.left.busy, p.right.busy = true, true
+		v.steps = append(v.steps, Step{
+			Kind: StepBeginMerge, Shard: p.left.id, Why: "both are small and cold",
+			Text: fmt.Sprintf("merge shards %s and %s: both are small and cold", p.left.id, p.right.id),
+			Command: &metapb.Command{Body: &metapb.Command_BeginMerge{BeginMerge: &metapb.BeginMerge{
+				Left: uint64(p.left.id), Right: uint64(p.right.id)}}},
+		})
+		if left--; left == 0 {
+			return
+		}
+	}
+}
+
+// pair is two neighbours, and the bytes that have to be copied before they can merge.
+type pair struct {
+	left, right *shardView
+	copied      int64
+}
+
+// smallPairs returns the neighbours that are small and cold, and whose nodes have room for a merge.
+func (v *clusterView) smallPairs() []pair {
 	cold := coldLoad
 	if v.cfg.SplitLoad > 0 {
 		cold = v.cfg.SplitLoad / coldShare
 	}
-	for l, r := range s.Neighbours() {
+	var pairs []pair
+	for l, r := range v.in.State.Neighbours() {
 		left, right := v.shard(uint64(l)), v.shard(uint64(r))
-		if left == nil || right == nil || left.bytes+right.bytes >= v.cfg.MergeBytes || left.load+right.load >= cold ||
+		if left == nil || right == nil || left.bytes+right.bytes >= v.sizes.merge || left.load+right.load >= cold ||
 			!bytes.Equal(left.record.Current.End, right.record.Current.Start) || v.age(right.record.StickyUntilMs) < 0 ||
-			s.IsRuleEnd(right.record.Current.Start) || !v.isStable(left) || !v.isStable(right) { // the last is what takes long
+			v.in.State.IsRuleEnd(right.record.Current.Start) {
 			continue
 		}
-		left.busy, right.busy = true, true
-		v.steps = append(v.steps, Step{
-			Kind: StepBeginMerge, Shard: left.id, Why: "both are small and cold",
-			Text: fmt.Sprintf("merge shards %s and %s: both are small and cold", left.id, right.id),
-			Command: &metapb.Command{Body: &metapb.Command_BeginMerge{BeginMerge: &metapb.BeginMerge{
-				Left: uint64(left.id), Right: uint64(right.id)}}},
-		})
-		return
+		p, room := pair{left: left, right: right}, true
+		for _, n := range left.nodes {
+			if !right.holds(n) {
+				p.copied += right.bytes
+				room = room && (right.bytes < bytesLeast || n.fits(right.bytes))
+			}
+		}
+		if room {
+			pairs = append(pairs, p)
+		}
 	}
+	return pairs
 }
 
 // isStable reports whether a shard has not changed lately and all of its replicas are healthy. A

@@ -131,7 +131,7 @@ func RecoverShard(in *Input, shard kv.ShardID, empty bool) (*metapb.Command, err
 func (v *clusterView) carryRecoveries() {
 	for _, r := range v.in.State.Recoveries() {
 		if s := v.shard(r.Shard); s != nil && v.in.alive(kv.NodeID(r.Node)) {
-			v.steps = append(v.steps, Step{Kind: StepRecover, Shard: s.id, From: kv.NodeID(r.Node), Recovery: r, Right: s.record.Current,
+			v.steps = append(v.steps, Step{Kind: StepRecover, Shard: s.id, From: kv.NodeID(r.Node), Recovery: r, Right: s.record.Current, Bytes: s.bytes,
 				Text: "recover shard " + s.id.String() + " on node " + v.in.State.NodeName(r.Node)})
 		}
 	}

@@ -13,10 +13,6 @@ import (
 const (
 	// A node is short of space when less than 1/shortShare of its disk is free beyond its reserve.
 	shortShare = 4
-	// A shard splits at 1/shardsPerDisk of the smallest disk, if that is less than split_bytes: a disk
-	// must hold several shards, or no move could even out free space. splitBytesLeast bounds that.
-	shardsPerDisk   = 10
-	splitBytesLeast = 8 << 20
 	// noRoomAfter is how long a replica must have fallen behind on a full disk before it is replaced.
 	noRoomAfter = 30 * time.Second
 )
@@ -111,17 +107,6 @@ func (v *clusterView) evenRoom(nodes []*nodeView) bool {
 		}
 	}
 	return false
-}
-
-// fitSizes lowers the sizes at which shards split and merge to what the smallest disk suits. A disk that
-// other programs have filled counts with its whole size, so that it does not shatter the shards.
-func (v *clusterView) fitSizes() {
-	for _, n := range v.nodes {
-		size := v.in.Health[kv.NodeID(n.node.Id)].Report.GetDisk().GetSize()
-		if most := max(size/shardsPerDisk, splitBytesLeast); size > 0 && n.stays() && most < v.cfg.SplitBytes {
-			v.cfg.SplitBytes, v.cfg.MergeBytes = most, min(v.cfg.MergeBytes, most/kv.MergeShare)
-		}
-	}
 }
 
 // outgrown reports whether a replica has fallen behind on a full disk, and holds much that its shard has

@@ -70,7 +70,7 @@ type Step struct {
 	Split   *metapb.Split
 	Merge   *metapb.Merge
 	Right   *kvpb.ShardDescriptor // StepAbsorb; StepRecover: Shard
-	Bytes   int64                 // that a move copies
+	Bytes   int64                 // that a move copies, or a split or a recovery reads
 	Why     string                // in words; of what begins something
 	Text    string                // what it does, in words; "" = by its kind
 
@@ -113,7 +113,7 @@ func (s Step) Key() Key {
 func (s Step) Timeout() time.Duration {
 	switch s.Kind {
 	case StepSplit, StepRecover:
-		return LongTimeout
+		return LongTimeout + ReadTime(s.Bytes)
 	case StepAbsorb, StepFreeze:
 		return freezeMax + ReportEvery // meanwhile the shard answers nothing
 	default:

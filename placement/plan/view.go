@@ -20,6 +20,7 @@ const tryMax = 4_000_000
 type clusterView struct {
 	in     *Input
 	cfg    kv.ClusterConfig
+	sizes  shardSizes
 	nodes  []*nodeView // members, in order of registration
 	byID   map[uint64]*nodeView
 	shards []shardView // of all shards, by id
@@ -66,7 +67,6 @@ func newClusterView(in *Input) *clusterView {
 		v.nodes = append(v.nodes, node)
 		v.byID[n.Id] = node
 	}
-	v.fitSizes()
 	v.shards = make([]shardView, len(s.Shards()))
 	slab := make([]*nodeView, 0, 4*len(s.Shards()))
 	for i, record := range s.Shards() {
@@ -92,6 +92,7 @@ func newClusterView(in *Input) *clusterView {
 	for _, node := range v.nodes {
 		node.leaving += max(node.counted-node.bytes, 0)
 	}
+	v.sizes = v.chooseSizes()
 	return v
 }
 

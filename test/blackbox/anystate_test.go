@@ -164,7 +164,7 @@ func (u *user) changeKeyspaces(round int) {
 			})
 		default:
 			u.try(u.db.SetKeyspace(ctx, name, client.KeyspaceOrder{
-				Stage: oneOf(u, "", "open"), QuotaBytes: new(oneOf[int64](u, 1, 100, kv.QuotaBytesMax)),
+				Stage: oneOf(u, "", "open"), QuotaBytes: new(oneOf[int64](u, 1, 100, kv.LargeQuotaBytesMax)),
 				DefaultTTL: new(kv.Duration(oneOf(u, 0, time.Hour, kv.TTLMax))), History: new(kv.Duration(oneOf(u, 0, kv.HistoryMax))),
 			}))
 		}
