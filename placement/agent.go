@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -141,8 +142,8 @@ func (a *agent) reportLoop(ctx context.Context) error {
 		case <-timer.C:
 		case <-a.nudged:
 			// Changes made just now take a moment to show.
-			if err := pause(ctx, nudgeRest); err != nil {
-				return err
+			if !pause.For(ctx, nudgeRest) {
+				return ctx.Err()
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
@@ -46,8 +47,8 @@ func (a *agent) enter(ctx context.Context) error {
 			return ctx.Err()
 		}
 		a.once.report("not in a cluster yet", err.Error())
-		if err := pause(ctx, wait); err != nil {
-			return err
+		if !pause.For(ctx, wait) {
+			return ctx.Err()
 		}
 	}
 }
@@ -219,8 +220,8 @@ func (a *agent) awaitLead(ctx context.Context) error {
 		if a.now().After(deadline) {
 			return errors.New("the meta shard was created but has no leader yet")
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
-			return err
+		if !pause.For(ctx, 20*time.Millisecond) {
+			return ctx.Err()
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -40,8 +41,8 @@ func (f fakePeers) Dial(ctx context.Context, address string, method uint16, req 
 }
 
 func (f fakePeers) send(ctx context.Context, target *fakeNode, method uint16, req []byte) ([]byte, error) {
-	if err := pause(ctx, time.Millisecond); err != nil {
-		return nil, err
+	if !pause.For(ctx, time.Millisecond) {
+		return nil, ctx.Err()
 	}
 	f.w.mu.Lock()
 	ok := target != nil && target.up && f.up

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
@@ -88,7 +89,7 @@ func (l *loop) run(ctx context.Context) {
 			l.round(now.ctx)
 			rest = min(max(roundsApart, roundShare*time.Since(began)), plan.Tick)
 		}
-		if pause(ctx, rest) != nil {
+		if !pause.For(ctx, rest) {
 			return
 		}
 		select {

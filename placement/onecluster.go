@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
@@ -62,8 +63,8 @@ func (c *foreignDialers) get() (cluster string, addresses []string, last time.Ti
 func (a *agent) foundUnlessDialed(ctx context.Context) (bool, error) {
 	cluster, _, _ := a.callers.get()
 	for until := a.now().Add(listenFirst); cluster == "" && a.opts.Expect <= 1 && a.now().Before(until); cluster, _, _ = a.callers.get() {
-		if err := pause(ctx, listenFirst/15); err != nil {
-			return false, err
+		if !pause.For(ctx, listenFirst/15) {
+			return false, ctx.Err()
 		}
 	}
 	if cluster == "" {
@@ -88,7 +89,7 @@ func (a *agent) foreignDialersProblem() *metapb.Problem {
 // findForeignNodes finds other clusters at the addresses of dead nodes, while this node leads the meta shard.
 func (c *Control) findForeignNodes(ctx context.Context) {
 	a := c.agent
-	for pause(ctx, occupantsEvery) == nil {
+	for pause.For(ctx, occupantsEvery) {
 		state := a.machine.State()
 		health, _, _ := a.tracker.view(state, a.now())
 		var found []*metapb.Problem

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -48,7 +49,7 @@ func (c *Control) OKToStop(ctx context.Context, node kv.NodeID) error {
 				return nil
 			}
 		}
-		if pause(ctx, stopPoll+farthest(c.agent.peers)/2) != nil {
+		if !pause.For(ctx, stopPoll+farthest(c.agent.peers)/2) {
 			return verdict
 		}
 	}

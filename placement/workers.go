@@ -84,15 +84,3 @@ func (o *onceLog) report(subject, reason string) {
 
 // forget makes the next reason news again.
 func (o *onceLog) forget(subject string) { delete(o.last, subject) }
-
-// pause waits, unless the context ends first.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"log/slog"
@@ -47,14 +48,14 @@ type Timing struct {
 }
 
 func (t Timing) withDefaults() Timing {
-	orDefault(&t.Patience, 5*time.Second)
-	orDefault(&t.Attempt, 2*time.Second)
-	orDefault(&t.LeaderPoll, 200*time.Millisecond)
-	orDefault(&t.LastAttempt, 100*time.Millisecond)
-	orDefault(&t.BackoffMin, 2*time.Millisecond)
-	orDefault(&t.BackoffMax, 100*time.Millisecond)
-	orDefault(&t.LockWait, 20*time.Millisecond)
-	orDefault(&t.MinVersionWait, 100*time.Millisecond)
+	t.Patience = cmp.Or(t.Patience, 5*time.Second)
+	t.Attempt = cmp.Or(t.Attempt, 2*time.Second)
+	t.LeaderPoll = cmp.Or(t.LeaderPoll, 200*time.Millisecond)
+	t.LastAttempt = cmp.Or(t.LastAttempt, 100*time.Millisecond)
+	t.BackoffMin = cmp.Or(t.BackoffMin, 2*time.Millisecond)
+	t.BackoffMax = cmp.Or(t.BackoffMax, 100*time.Millisecond)
+	t.LockWait = cmp.Or(t.LockWait, 20*time.Millisecond)
+	t.MinVersionWait = cmp.Or(t.MinVersionWait, 100*time.Millisecond)
 	return t
 }
 
@@ -72,18 +73,11 @@ type Limits struct {
 }
 
 func (l Limits) withDefaults() Limits {
-	orDefault(&l.ForwardsMax, 4096)
-	orDefault(&l.ForwardBytesMax, 256<<20)
-	orDefault(&l.ParallelMax, 16)
-	orDefault(&l.UnlocksMax, 1024)
+	l.ForwardsMax = cmp.Or(l.ForwardsMax, 4096)
+	l.ForwardBytesMax = cmp.Or(l.ForwardBytesMax, 256<<20)
+	l.ParallelMax = cmp.Or(l.ParallelMax, 16)
+	l.UnlocksMax = cmp.Or(l.UnlocksMax, 1024)
 	return l
-}
-
-func orDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }
 
 // Hooks observe a router. Each may be nil. They run on the request's goroutine and must not

@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 
 	"github.com/quorate-db/quorate/kv"
@@ -169,8 +170,8 @@ type walk struct {
 
 func newWalk(req kv.ScanRequest) *walk {
 	w := &walk{req: req, lo: req.Start, hi: req.End, itemsLeft: req.Limit, bytesLeft: req.LimitBytes}
-	orDefault(&w.itemsLeft, kv.ScanItemsDefault)
-	orDefault(&w.bytesLeft, kv.ScanBytesMax)
+	w.itemsLeft = cmp.Or(w.itemsLeft, kv.ScanItemsDefault)
+	w.bytesLeft = cmp.Or(w.bytesLeft, kv.ScanBytesMax)
 	w.done = w.emptied()
 	return w
 }

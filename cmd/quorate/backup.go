@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/internal/backup"
+	"github.com/quorate-db/quorate/internal/bulk"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -366,7 +367,7 @@ named: a newer backup may have been taken of the unfinished result.`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch o.Existing {
-			case backup.Refuse, backup.Keep, backup.Replace:
+			case bulk.Refuse, bulk.Keep, bulk.Replace:
 			default:
 				return usagef("--existing %q: want keep or replace", o.Existing)
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -242,7 +243,7 @@ func (p *eventsPrinter) follow(ctx context.Context, c *client.Client, talk io.Wr
 			silent = true
 			fmt.Fprintf(talk, "no answer (%s); retrying\n", err)
 		}
-		if !pause(ctx, eventsPause) {
+		if !pause.For(ctx, eventsPause) {
 			return nil
 		}
 	}
@@ -256,16 +257,4 @@ func (p *eventsPrinter) known(events []client.Event) bool {
 		}
 	}
 	return true
-}
-
-// pause waits for d. It returns false if ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -21,7 +21,7 @@ type importFlags struct {
 	clientFlags
 	key      keyFlag
 	options  transfer.Options
-	existing transfer.Existing
+	existing bulk.Existing
 	dryRun   bool
 }
 
@@ -89,7 +89,7 @@ overwrites the others. Keys that the file does not have always stay.`,
 }
 
 func (f *importFlags) validate() error {
-	if e := f.existing; e != transfer.Refuse && e != transfer.Keep && e != transfer.Replace {
+	if e := f.existing; e != bulk.Refuse && e != bulk.Keep && e != bulk.Replace {
 		return usagef("--existing %q: want keep or replace", e)
 	}
 	if d := f.options.Duplicates; d != "" && d != transfer.First && d != transfer.Last {
@@ -154,7 +154,7 @@ func (f *importFlags) explain(cmd *cobra.Command, err error, got transfer.Import
 		return err
 	}
 	next := "run the same command with --existing keep"
-	if f.existing != transfer.Refuse {
+	if f.existing != bulk.Refuse {
 		next = "run the same command again"
 	}
 	return fmt.Errorf("%w\nthe import is incomplete (keys known to be written: %d); to continue, %s", err, got.Written, next)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/pause"
 )
 
 const (
@@ -136,7 +137,7 @@ a minute.`,
 					if err == nil || time.Since(answered) > stopBlind {
 						return err
 					}
-					if view.say("waiting: " + shown(err.Error())); !pause(ctx, stopPoll) {
+					if view.say("waiting: " + shown(err.Error())); !pause.For(ctx, stopPoll) {
 						return fmt.Errorf("stopping %s is not safe yet: %w", pod, err)
 					}
 				}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/internal/atomicfile"
+	"github.com/quorate-db/quorate/internal/pause"
 )
 
 // Files in --pod-dir.
@@ -115,7 +116,7 @@ func (p *podStart) serve(cmd *cobra.Command, args []string) error {
 		defer cancel()
 		watcher.Go(func() {
 			for c.Ready(ctx, p.endpoints[0]) != nil || os.WriteFile(filepath.Join(p.podDir, podServedFile), nil, 0o600) != nil {
-				if !pause(ctx, operationPoll) {
+				if !pause.For(ctx, operationPoll) {
 					return
 				}
 			}

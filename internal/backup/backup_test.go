@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/httpd"
+	"github.com/quorate-db/quorate/internal/bulk"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/test/memdata"
@@ -181,8 +182,8 @@ func TestExistingKeys(t *testing.T) {
 		first string
 	}{
 		{Order{Prefix: "b/"}, Restored{Written: 1, Cluster: 1}, "new"},
-		{Order{Existing: Keep}, Restored{Written: 1, Kept: 2, Cluster: 3}, "new"},
-		{Order{Existing: Replace, Prefix: "a/"}, Restored{Written: 2, Cluster: 2}, "old"},
+		{Order{Existing: bulk.Keep}, Restored{Written: 1, Kept: 2, Cluster: 3}, "new"},
+		{Order{Existing: bulk.Replace, Prefix: "a/"}, Restored{Written: 2, Cluster: 2}, "old"},
 	} {
 		got, err := to.restore(t, dir, step.order)
 		if first := string(to.items(t)["a/1"].Value); err != nil || got != step.want || first != step.first {

@@ -114,7 +114,7 @@ func (r *restorer) planKeyspaces(ctx context.Context, c *client.Client, all []Ke
 		case len(r.order.Prefix) > len(prefix) && strings.HasPrefix(r.order.Prefix, prefix):
 			return fmt.Errorf("keyspace %s is restored as a whole: use --prefix %q", k.Name, prefix)
 		case !strings.HasPrefix(prefix, r.order.Prefix):
-		case same && existing[i].Stage == stageOpen && r.order.Existing == Keep: // an interrupted restore may have opened it
+		case same && existing[i].Stage == stageOpen && r.order.Existing == bulk.Keep: // an interrupted restore may have opened it
 			r.keyspacesKept++
 		case i >= 0 && (!same || existing[i].Stage != stageLoading):
 			return fmt.Errorf("the cluster has a keyspace %[1]s already: 'quorate keyspaces drop %[1]s' deletes it", k.Name)

@@ -14,25 +14,13 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// Existing says what happens to keys that the cluster has already.
-type Existing string
-
-const (
-	// Refuse restores nothing if the cluster has any key in the range.
-	Refuse Existing = ""
-	// Keep restores only the keys that do not exist. It continues an interrupted restore.
-	Keep Existing = "keep"
-	// Replace writes all keys of the backup.
-	Replace Existing = "replace"
-)
-
 // ErrKeysExist is returned by Restore with Refuse.
 var ErrKeysExist = errors.New("the cluster has keys already")
 
 // Order describes what to restore.
 type Order struct {
 	Prefix   string // "" = all keys
-	Existing Existing
+	Existing bulk.Existing
 	// Refused, if not nil, is called for each placement rule that could not be restored.
 	Refused func(client.Rule, error)
 }
@@ -84,7 +72,7 @@ func (b *Backup) Restore(ctx context.Context, c *client.Client, o Order, p *Prog
 	if err := errors.Join(r.prepare(ctx, b), b.checkGap(), b.checkEncryption(), r.strays.check()); err != nil {
 		return Restored{}, err
 	}
-	if o.Existing == Refuse {
+	if o.Existing == bulk.Refuse {
 		page, err := fetch(ctx, c, client.Range{Prefix: o.Prefix, Limit: 1, KeysOnly: true}, "")
 		if err != nil {
 			return Restored{}, err
@@ -182,7 +170,7 @@ func (r *restorer) produce(ctx context.Context, b *Backup, put func(client.Op) e
 // op returns the write that restores a key, and whether there is anything to restore.
 func (r *restorer) op(l *line) (client.Op, bool) {
 	op := client.PutOp(l.key(), l.value())
-	op.ContentType, op.IfAbsent = l.ContentType, r.order.Existing == Keep
+	op.ContentType, op.IfAbsent = l.ContentType, r.order.Existing == bulk.Keep
 	expires := l.Expires
 	if last, changed := r.latest[op.Key]; changed {
 		if l.Version != last.version {

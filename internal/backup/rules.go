@@ -62,7 +62,7 @@ func (r *restorer) restoreRule(ctx context.Context, c *client.Client, rule clien
 		switch {
 		case reflect.DeepEqual(have, rule):
 			return nil
-		case have.Name == rule.Name && r.order.Existing != Replace:
+		case have.Name == rule.Name && r.order.Existing != bulk.Replace:
 			return fmt.Errorf("the cluster has a different rule %q, which stays", have.Name)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/bulk"
 	"github.com/quorate-db/quorate/internal/testing/pinned"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -52,7 +53,7 @@ func TestRulesAreRestored(t *testing.T) {
 		"prefix":   {order: Order{Prefix: "eu/"}, want: []client.Rule{ruleEU}},
 		"again":    {have: []client.Rule{ruleEU}, want: []client.Rule{ruleEU, ruleUS}},
 		"kept":     {have: []client.Rule{other}, want: []client.Rule{other, ruleUS}, refused: 1},
-		"replaced": {order: Order{Existing: Replace}, have: []client.Rule{other}, want: []client.Rule{ruleEU, ruleUS}},
+		"replaced": {order: Order{Existing: bulk.Replace}, have: []client.Rule{other}, want: []client.Rule{ruleEU, ruleUS}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			to, reported := newCluster(t), 0

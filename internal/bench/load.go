@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/pause"
 )
 
 // loadTries is how often one key is written before the load fails. The pause between tries is
@@ -99,6 +101,6 @@ func (l *loader) try(ctx context.Context, client int, kind Kind, key string, do 
 		if try == loadTries {
 			return fmt.Errorf("bench: %s: key %q, after %d tries: %w", l.config.Workload.Name, key, try, err)
 		}
-		pause(ctx, time.Duration(try)*loadRetryPause)
+		pause.For(ctx, time.Duration(try)*loadRetryPause)
 	}
 }

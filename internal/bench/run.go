@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/pause"
 )
 
 // Config describes a run. Duration or Ops bounds it, or both.
@@ -139,17 +141,8 @@ func (r *run) loop(ctx context.Context, w *worker, i int) {
 			r.progress.done.Add(1)
 		}
 		if err != nil {
-			pause(ctx, errorPause)
+			pause.For(ctx, errorPause)
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 

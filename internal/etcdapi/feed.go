@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -92,7 +93,7 @@ func (f *feed) leave(in *inbox) {
 // run follows the changes after a revision until ctx ends. No error ends it.
 func (f *feed) run(ctx context.Context, position int64) {
 	var since kv.Version // 0 = that of position
-	for ok := true; ok; ok = pause(ctx, retryPause) {
+	for ok := true; ok; ok = pause.For(ctx, retryPause) {
 		var err error
 		if since == 0 {
 			var served kv.Served

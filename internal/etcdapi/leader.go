@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -66,7 +67,7 @@ func requiresLeader(ctx context.Context) bool {
 // followLeader keeps s.leader up to date until Shutdown.
 func (s *Server) followLeader() {
 	var last kv.NodeID
-	for seen, wait := time.Now(), time.Duration(0); pause(s.life, wait); {
+	for seen, wait := time.Now(), time.Duration(0); pause.For(s.life, wait); {
 		var node kv.NodeID
 		var missing bool
 		if node, missing, wait = s.findLeader(); !missing {
@@ -99,14 +100,4 @@ func (s *Server) findLeader() (node kv.NodeID, missing bool, again time.Duration
 		return 0, true, leaderCheck / 10
 	}
 	return served.Node, false, leaderProbe
-}
-
-// pause waits, and reports whether ctx has outlasted that.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -192,7 +193,7 @@ const (
 // keepCounts has this node's replica count the keys, until Shutdown. The replica remembers the counts of
 // ranges, and then only follows the changes. So the first page of a list need not walk all the others.
 func (s *Server) keepCounts() {
-	for counted := int64(0); pause(s.life, countEvery); {
+	for counted := int64(0); pause.For(s.life, countEvery); {
 		info, ok := s.opts.Find(s.opts.Keyspace)
 		if !ok || s.opts.Leader(info.Shard) == 0 {
 			continue

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -57,7 +58,7 @@ func (s *shown) readNotBehind(opts kv.ReadOptions, read func(kv.ReadOptions) (kv
 // catchUp has this node's replica reach what was shown, until Shutdown. Otherwise it would learn of the last
 // commit only with the next heartbeat, and could not serve stale reads if the majority were lost before.
 func (s *Server) catchUp() {
-	for pause(s.life, catchUpDelay) {
+	for pause.For(s.life, catchUpDelay) {
 		select {
 		case <-s.shown.rose:
 		case <-s.life.Done():

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// For waits for d, and reports false if ctx ends first.
+// For waits for d, and reports false if ctx has ended.
 func For(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-		return true
+		return ctx.Err() == nil
 	case <-ctx.Done():
 		return false
 	}

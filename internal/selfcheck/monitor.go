@@ -1,9 +1,9 @@
 // Package selfcheck lets a node watch its own machine.
 //
 //	clock.go             the wall clock without its jumps
-//	runs.go, copies.go   whether the data directory is an old copy (protocols.md rule 24)
+//	runs.go, copies.go   whether the data directory is an old copy
 //	check.go, compare.go reading all stored data, and comparing replicas
-//	repair.go, aside.go  removing damage from the database, or replacing it (protocols.md rule 25)
+//	repair.go, aside.go  removing damage from the database, or replacing it
 package selfcheck
 
 import (

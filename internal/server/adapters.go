@@ -3,9 +3,25 @@ package server
 import (
 	"context"
 
+	"github.com/quorate-db/quorate/httpd"
+	"github.com/quorate-db/quorate/internal/auth"
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement"
 	"github.com/quorate-db/quorate/raftnode/peer"
+	"github.com/quorate-db/quorate/router"
+)
+
+// These interfaces are found by type assertion. A signature that drifts would turn the feature off.
+var (
+	_ httpd.Upgrader       = admin{}
+	_ httpd.Checker        = admin{}
+	_ httpd.KeyspaceAdmin  = admin{}
+	_ httpd.RuleKeeper     = admin{}
+	_ httpd.LastAccess     = (*auth.Tokens)(nil)
+	_ gateway.LastAccess   = (*auth.Tokens)(nil)
+	_ gateway.KeyspaceData = (*router.Router)(nil)
+	_ placement.Distances  = controlPeers{}
 )
 
 // The adapters below fit one package's types to another's interfaces.

@@ -44,7 +44,8 @@ func TestOlderMembers(t *testing.T) {
 			t.Errorf("%+v: refused %t, ends %t", tc, refused, ends)
 		}
 		// An older release could not open segments.
-		if segments := exists(fs, "log/segment-000000000001.log"); segments != (tc.learned >= kv.Level3) {
+		_, missing := fs.Stat("log/segment-000000000001.log")
+		if segments := missing == nil; segments != (tc.learned >= kv.Level3) {
 			t.Errorf("%+v: the log has segments: %t", tc, segments)
 		}
 		if err := n.raftLog.Close(); err != nil {

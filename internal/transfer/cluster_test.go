@@ -118,7 +118,7 @@ func checkedWith(t *testing.T, text string, o Options) *File {
 	return f
 }
 
-func (c *cluster) load(t *testing.T, text string, e Existing) Imported {
+func (c *cluster) load(t *testing.T, text string, e bulk.Existing) Imported {
 	t.Helper()
 	got, err := checked(t, text).Import(t.Context(), c.Client, e, &bulk.Progress{})
 	if err != nil {
@@ -145,7 +145,7 @@ func TestJSONLinesLosesNothing(t *testing.T) {
 	from.put(t, strings.Repeat("\xff", kv.KeyBytesMax), "", client.PutOptions{})
 	from.put(t, "large", strings.Repeat("\x01", batchOfOne), client.PutOptions{})
 	from.put(t, "mortal", "m", client.PutOptions{TTL: 50 * year})
-	to.load(t, from.export(t, ExportOptions{Format: JSONLines}), Refuse)
+	to.load(t, from.export(t, ExportOptions{Format: JSONLines}), bulk.Refuse)
 	if !maps.Equal(to.pairs(t), from.pairs(t)) {
 		t.Error("keys or values differ")
 	}
@@ -155,7 +155,7 @@ func TestJSONLinesLosesNothing(t *testing.T) {
 	if item, err := to.Get(t.Context(), "mortal", client.ReadOptions{}); err != nil || item.Expires.Before(time.Now()) {
 		t.Errorf("got %+v, %v", item, err)
 	}
-	if got := to.load(t, `{"key":"gone","value":"","expires":"2020-01-01T00:00:00Z"}`, Refuse); got != (Imported{Expired: 1}) {
+	if got := to.load(t, `{"key":"gone","value":"","expires":"2020-01-01T00:00:00Z"}`, bulk.Refuse); got != (Imported{Expired: 1}) {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -232,7 +232,7 @@ func TestCSVHasNoFormulas(t *testing.T) {
 
 func TestExportIsOneSnapshot(t *testing.T) {
 	c := newCluster(t)
-	c.load(t, numbered(kv.ScanItemsMax+1), Refuse)
+	c.load(t, numbered(kv.ScanItemsMax+1), bulk.Refuse)
 	want := c.pairs(t)
 	var out strings.Builder
 	changing := writerFunc(func(p []byte) (int, error) {
@@ -266,21 +266,21 @@ func TestExportReportsAFullDisk(t *testing.T) {
 func TestExistingKeys(t *testing.T) {
 	c := newCluster(t)
 	c.put(t, "b", "unrelated", client.PutOptions{})
-	c.load(t, "a=1\nc=1\n", Refuse)
+	c.load(t, "a=1\nc=1\n", bulk.Refuse)
 	f := checked(t, "c=2\nd=2\n")
-	if _, err := f.Import(t.Context(), c.Client, Refuse, &bulk.Progress{}); !errors.Is(err, ErrKeysExist) {
+	if _, err := f.Import(t.Context(), c.Client, bulk.Refuse, &bulk.Progress{}); !errors.Is(err, ErrKeysExist) {
 		t.Errorf("got %v", err)
 	}
-	if got, err := f.DryRun(t.Context(), c.Client, Keep, &bulk.Progress{}); err != nil || got != (Imported{Written: 1, Kept: 1}) {
+	if got, err := f.DryRun(t.Context(), c.Client, bulk.Keep, &bulk.Progress{}); err != nil || got != (Imported{Written: 1, Kept: 1}) {
 		t.Errorf("dry run: %+v, %v", got, err)
 	}
 	if got := c.pairs(t); !maps.Equal(got, pairs{"a": "1", "b": "unrelated", "c": "1"}) {
 		t.Errorf("a refused import or a dry run has written: %q", got)
 	}
-	if got := c.load(t, "c=2\nd=2\n", Keep); got != (Imported{Written: 1, Kept: 1}) || c.pairs(t)["c"] != "1" {
+	if got := c.load(t, "c=2\nd=2\n", bulk.Keep); got != (Imported{Written: 1, Kept: 1}) || c.pairs(t)["c"] != "1" {
 		t.Errorf("keep: %+v, %q", got, c.pairs(t))
 	}
-	if got := c.load(t, "c=3\n", Replace); got != (Imported{Written: 1}) || c.pairs(t)["c"] != "3" {
+	if got := c.load(t, "c=3\n", bulk.Replace); got != (Imported{Written: 1}) || c.pairs(t)["c"] != "3" {
 		t.Errorf("replace: %+v, %q", got, c.pairs(t))
 	}
 }
@@ -291,7 +291,7 @@ func TestExistingLargeValues(t *testing.T) {
 	for i := range 5 {
 		c.put(t, fmt.Sprintf("k%06d", i), strings.Repeat("v", kv.ValueBytesMax), client.PutOptions{})
 	}
-	if got, err := checked(t, numbered(6)).DryRun(t.Context(), c.Client, Keep, &bulk.Progress{}); err != nil || got != (Imported{Written: 1, Kept: 5}) {
+	if got, err := checked(t, numbered(6)).DryRun(t.Context(), c.Client, bulk.Keep, &bulk.Progress{}); err != nil || got != (Imported{Written: 1, Kept: 5}) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
@@ -306,10 +306,10 @@ func TestInterruptedImportContinues(t *testing.T) {
 			interrupt()
 		}
 	})
-	if got, err := checked(t, text).Import(ctx, c.Client, Refuse, &bulk.Progress{}); err == nil || got.Written == keys {
+	if got, err := checked(t, text).Import(ctx, c.Client, bulk.Refuse, &bulk.Progress{}); err == nil || got.Written == keys {
 		t.Fatalf("got %+v, %v", got, err)
 	}
-	if got := c.load(t, text, Keep); got.Kept == 0 || got.Written+got.Kept != keys || len(c.pairs(t)) != keys {
+	if got := c.load(t, text, bulk.Keep); got.Kept == 0 || got.Written+got.Kept != keys || len(c.pairs(t)) != keys {
 		t.Errorf("got %+v and %d keys", got, len(c.pairs(t)))
 	}
 }
@@ -318,7 +318,7 @@ func TestInterruptedImportContinues(t *testing.T) {
 func TestKeysOfALostResponseCountAsImported(t *testing.T) {
 	c := newCluster(t)
 	c.loseBatch.Store(true)
-	if got := c.load(t, "a=1\nb=1\n", Refuse); got != (Imported{Written: 2}) || c.loseBatch.Load() {
+	if got := c.load(t, "a=1\nb=1\n", bulk.Refuse); got != (Imported{Written: 2}) || c.loseBatch.Load() {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -336,7 +336,7 @@ func TestNoWritesToAClusterThatDoesNotAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	for _, e := range []Existing{Refuse, Keep, Replace} {
+	for _, e := range []bulk.Existing{bulk.Refuse, bulk.Keep, bulk.Replace} {
 		if _, err := checked(t, "a=1").Import(t.Context(), c, e, &bulk.Progress{}); !client.IsUnavailable(err) {
 			t.Errorf("%q: %v", e, err)
 		}
@@ -357,7 +357,7 @@ func TestFileThatChangesAfterTheCheck(t *testing.T) {
 	if err = errors.Join(err, os.WriteFile(path, []byte("b=22\n"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.Import(t.Context(), c.Client, Replace, &bulk.Progress{}); err == nil || len(c.pairs(t)) > 0 {
+	if _, err := f.Import(t.Context(), c.Client, bulk.Replace, &bulk.Progress{}); err == nil || len(c.pairs(t)) > 0 {
 		t.Errorf("got %v and the keys %q", err, c.pairs(t))
 	}
 }

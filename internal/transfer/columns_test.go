@@ -17,7 +17,7 @@ func TestTableComesBackAsItWas(t *testing.T) {
 		strings.Replace(numbered(kv.ScanItemsMax+1), "key", "ID", 1),
 	} {
 		c := newCluster(t)
-		if _, err := checkedWith(t, table, Options{Key: "id", Prefix: "t/"}).Import(t.Context(), c.Client, Refuse, &bulk.Progress{}); err != nil {
+		if _, err := checkedWith(t, table, Options{Key: "id", Prefix: "t/"}).Import(t.Context(), c.Client, bulk.Refuse, &bulk.Progress{}); err != nil {
 			t.Fatal(err)
 		}
 		var got strings.Builder

@@ -13,18 +13,6 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// Existing says what happens to keys of a file that the cluster has already.
-type Existing string
-
-const (
-	// Refuse imports nothing if the cluster has any key of the file.
-	Refuse Existing = ""
-	// Keep imports only the keys that do not exist. It continues an interrupted import.
-	Keep Existing = "keep"
-	// Replace writes all keys of the file.
-	Replace Existing = "replace"
-)
-
 // ErrKeysExist is returned by Import and DryRun with Refuse.
 var ErrKeysExist = errors.New("the cluster has keys of the file already")
 
@@ -41,7 +29,7 @@ type Imported struct {
 
 // Import writes the keys of the file. The counts are valid after an error too, but leave out
 // batches that were under way.
-func (f *File) Import(ctx context.Context, c *client.Client, e Existing, p *bulk.Progress) (Imported, error) {
+func (f *File) Import(ctx context.Context, c *client.Client, e bulk.Existing, p *bulk.Progress) (Imported, error) {
 	out := Imported{Duplicates: f.Duplicates}
 	p.Total.Store(f.Keys)
 	if err := f.prepare(ctx, c, e, p); err != nil {
@@ -63,19 +51,19 @@ func (f *File) Import(ctx context.Context, c *client.Client, e Existing, p *bulk
 				return nil
 			}
 			// Even with Refuse, a key that another client has just written is not overwritten.
-			return put(client.Op{Kind: client.OpPut, Key: r.key, Value: r.value, ContentType: r.contentType, TTL: ttl, IfAbsent: e != Replace})
+			return put(client.Op{Kind: client.OpPut, Key: r.key, Value: r.value, ContentType: r.contentType, TTL: ttl, IfAbsent: e != bulk.Replace})
 		})
 	})
 	out.Written, out.Kept = n.Written, n.Kept
-	if e == Refuse { // they did not exist before, so the attempt that timed out has written them
+	if e == bulk.Refuse { // they did not exist before, so the attempt that timed out has written them
 		out.Written, out.Kept = n.Written+n.Resent, n.Kept-n.Resent
 	}
 	return out, cmp.Or(f.source.unchanged(), err)
 }
 
 // prepare returns an error if the cluster does not answer or, with Refuse, has a key of the file.
-func (f *File) prepare(ctx context.Context, c *client.Client, e Existing, p *bulk.Progress) error {
-	if e == Refuse {
+func (f *File) prepare(ctx context.Context, c *client.Client, e bulk.Existing, p *bulk.Progress) error {
+	if e == bulk.Refuse {
 		defer p.Done.Store(0)
 		_, err := f.existing(ctx, c, e, p)
 		return err
@@ -87,7 +75,7 @@ func (f *File) prepare(ctx context.Context, c *client.Client, e Existing, p *bul
 }
 
 // DryRun returns what Import would, its errors too, and changes nothing.
-func (f *File) DryRun(ctx context.Context, c *client.Client, e Existing, p *bulk.Progress) (Imported, error) {
+func (f *File) DryRun(ctx context.Context, c *client.Client, e bulk.Existing, p *bulk.Progress) (Imported, error) {
 	out := Imported{Duplicates: f.Duplicates}
 	p.Total.Store(f.Keys)
 	if err := f.prepare(ctx, c, e, p); err != nil {
@@ -101,7 +89,7 @@ func (f *File) DryRun(ctx context.Context, c *client.Client, e Existing, p *bulk
 	if err == nil {
 		live, err = checks.probe(ctx)
 	}
-	if err == nil && e == Keep {
+	if err == nil && e == bulk.Keep {
 		out.Kept, err = f.existing(ctx, c, e, p)
 	}
 	out.Written, out.Expired, out.QuotaUnknown = live-out.Kept, f.Keys-live, checks.blind
@@ -128,7 +116,7 @@ func (r *record) lifetime() (ttl time.Duration, alive bool) {
 }
 
 // existing counts the keys of the file that the cluster has. With Refuse, the first is an error.
-func (f *File) existing(ctx context.Context, c *client.Client, e Existing, p *bulk.Progress) (n int64, err error) {
+func (f *File) existing(ctx context.Context, c *client.Client, e bulk.Existing, p *bulk.Progress) (n int64, err error) {
 	if f.Keys == 0 {
 		return 0, nil
 	}
@@ -139,7 +127,7 @@ func (f *File) existing(ctx context.Context, c *client.Client, e Existing, p *bu
 		if old == nil {
 			return nil
 		}
-		if n++; e == Refuse {
+		if n++; e == bulk.Refuse {
 			return fmt.Errorf("%w, such as %s", ErrKeysExist, quoted(r.key))
 		}
 		return nil

@@ -18,7 +18,7 @@ import (
 type preflight struct {
 	file     *File
 	client   *client.Client
-	existing Existing
+	existing bulk.Existing
 
 	policy    *access.Policy // nil if all keys of the file may be written, or if that is unknown
 	keyspaces []*space       // that may get keys
@@ -34,7 +34,7 @@ type space struct {
 
 // newPreflight asks the cluster about the token and the keyspaces. The result can be used after an
 // error too, and then checks less.
-func newPreflight(ctx context.Context, c *client.Client, f *File, e Existing) (*preflight, error) {
+func newPreflight(ctx context.Context, c *client.Client, f *File, e bulk.Existing) (*preflight, error) {
 	p := &preflight{file: f, client: c, existing: e}
 	if token, err := c.OwnToken(ctx); err == nil && !token.Root { // a cluster that needs no token has none
 		var grants []kv.Grant
@@ -115,7 +115,7 @@ func (p *preflight) checkKeyspace(ctx context.Context, k *space) error {
 	size, most := used, int64(0)
 	err = p.file.compare(ctx, p.client, k.prefix, &bulk.Progress{}, func(r *record, old *client.Item) error {
 		growth := r.size()
-		if old != nil && p.existing != Replace {
+		if old != nil && p.existing != bulk.Replace {
 			return nil
 		} else if old != nil {
 			growth -= int64(len(r.key) + len(old.Value))

@@ -23,18 +23,18 @@ func TestDryRunFailsWhereImportWould(t *testing.T) {
 	}
 	for i, c := range []struct {
 		canned   map[string]response
-		existing Existing
+		existing bulk.Existing
 		want     kv.Code
 	}{
-		{keyspace("open", 22), Replace, ""},
-		{keyspace("open", 21), Replace, kv.CodeStorageFull},
-		{keyspace("open", 18), Keep, ""},
-		{keyspace("open", 17), Keep, kv.CodeStorageFull},
-		{keyspace("loading", 100), Keep, kv.CodeConflict},
-		{token(`{"role":"reader"}`), Keep, kv.CodeForbidden},
-		{token(`{"role":"writer"},{"role":"writer","prefix":"tiny/b","deny":true}`), Replace, kv.CodeForbidden},
-		{token(`{"role":"writer"},{"role":"writer","prefix":"m","deny":true}`), Replace, ""},
-		{map[string]response{"/v1/batch": {http.StatusInsufficientStorage, `{"code":"storage_full","retryable":false}`}}, Replace, kv.CodeStorageFull},
+		{keyspace("open", 22), bulk.Replace, ""},
+		{keyspace("open", 21), bulk.Replace, kv.CodeStorageFull},
+		{keyspace("open", 18), bulk.Keep, ""},
+		{keyspace("open", 17), bulk.Keep, kv.CodeStorageFull},
+		{keyspace("loading", 100), bulk.Keep, kv.CodeConflict},
+		{token(`{"role":"reader"}`), bulk.Keep, kv.CodeForbidden},
+		{token(`{"role":"writer"},{"role":"writer","prefix":"tiny/b","deny":true}`), bulk.Replace, kv.CodeForbidden},
+		{token(`{"role":"writer"},{"role":"writer","prefix":"m","deny":true}`), bulk.Replace, ""},
+		{map[string]response{"/v1/batch": {http.StatusInsufficientStorage, `{"code":"storage_full","retryable":false}`}}, bulk.Replace, kv.CodeStorageFull},
 	} {
 		db, f := newCluster(t), checked(t, file)
 		db.canned = c.canned
@@ -56,7 +56,7 @@ func TestDryRunFailsWhereImportWould(t *testing.T) {
 func TestDryRunWithANarrowToken(t *testing.T) {
 	c := newCluster(t)
 	c.canned = map[string]response{"/v1/tokens/self": {http.StatusOK, `{"grants":[{"role":"writer","prefix":"a"}]}`}}
-	if got, err := checked(t, "a=1").DryRun(t.Context(), c.Client, Refuse, &bulk.Progress{}); err != nil || !got.QuotaUnknown {
+	if got, err := checked(t, "a=1").DryRun(t.Context(), c.Client, bulk.Refuse, &bulk.Progress{}); err != nil || !got.QuotaUnknown {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -99,13 +100,6 @@ type Hooks struct {
 	Overloaded func(to kv.NodeID, c Class)
 }
 
-func orDefault[T comparable](v *T, def T) {
-	var zero T
-	if *v == zero {
-		*v = def
-	}
-}
-
 func (o *Options) setDefaults() {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -117,25 +111,25 @@ func (o *Options) setDefaults() {
 		}
 	}
 	t := &o.Timing
-	orDefault(&t.Dial, 2*time.Second)
-	orDefault(&t.Handshake, 5*time.Second)
-	orDefault(&t.Ping, 5*time.Second)
-	orDefault(&t.Dead, 15*time.Second)
-	orDefault(&t.Grace, time.Second)
-	orDefault(&t.BackoffMin, 20*time.Millisecond)
-	orDefault(&t.BackoffMax, time.Second)
-	orDefault(&t.Renew, 5*time.Second)
+	t.Dial = cmp.Or(t.Dial, 2*time.Second)
+	t.Handshake = cmp.Or(t.Handshake, 5*time.Second)
+	t.Ping = cmp.Or(t.Ping, 5*time.Second)
+	t.Dead = cmp.Or(t.Dead, 15*time.Second)
+	t.Grace = cmp.Or(t.Grace, time.Second)
+	t.BackoffMin = cmp.Or(t.BackoffMin, 20*time.Millisecond)
+	t.BackoffMax = cmp.Or(t.BackoffMax, time.Second)
+	t.Renew = cmp.Or(t.Renew, 5*time.Second)
 	l := &o.Limits
-	orDefault(&l.QueueBytes, 32<<20)
-	orDefault(&l.Calls, 16384)
-	orDefault(&l.Incoming, 1024)
-	orDefault(&l.Handshakes, 128)
-	orDefault(&l.Unverified, 128)
-	orDefault(&l.IncomingPerAddress, 512)
-	orDefault(&l.HandshakesPerAddress, 64)
-	orDefault(&l.InFlight, 4096)
-	orDefault(&l.AnswersPause, 32<<20)
-	orDefault(&l.AnswersMax, 256<<20)
+	l.QueueBytes = cmp.Or(l.QueueBytes, 32<<20)
+	l.Calls = cmp.Or(l.Calls, 16384)
+	l.Incoming = cmp.Or(l.Incoming, 1024)
+	l.Handshakes = cmp.Or(l.Handshakes, 128)
+	l.Unverified = cmp.Or(l.Unverified, 128)
+	l.IncomingPerAddress = cmp.Or(l.IncomingPerAddress, 512)
+	l.HandshakesPerAddress = cmp.Or(l.HandshakesPerAddress, 64)
+	l.InFlight = cmp.Or(l.InFlight, 4096)
+	l.AnswersPause = cmp.Or(l.AnswersPause, 32<<20)
+	l.AnswersMax = cmp.Or(l.AnswersMax, 256<<20)
 	h := &o.Hooks
 	if h.Peer == nil {
 		h.Peer = func(PeerInfo) {}

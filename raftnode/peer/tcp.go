@@ -46,7 +46,10 @@ type TCP struct {
 	alarmed  map[kv.NodeID]int64 // clock reading of the last alarm
 }
 
-var _ Mesh = (*TCP)(nil)
+var (
+	_ Mesh      = (*TCP)(nil)
+	_ Abandoner = (*TCP)(nil)
+)
 
 type linkKey struct {
 	to    kv.NodeID

@@ -76,3 +76,10 @@ func fitDisk(opts *pebble.Options, diskBytes int64) {
 		opts.TargetFileSizes[i] = min(opts.TargetFileSizes[i], max(diskBytes/400, 256<<10))
 	}
 }
+
+// Package store finds these interfaces by type assertion.
+var (
+	_ Compactor   = (*pebbleEngine)(nil)
+	_ Verifier    = (*pebbleEngine)(nil)
+	_ StepCounter = pebbleIter{}
+)

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,7 +87,7 @@ func OpenPebble(o Options) (Engine, error) {
 	}
 	e := &pebbleEngine{dir: o.Dir, stagingDir: o.StagingDir, pace: newPace(o.Logger.With("part", "engine"))}
 	e.flushTurn = make(chan struct{}, 1)
-	cache := pebble.NewCache(orDefault(o.CacheBytes, cacheBytesDefault))
+	cache := pebble.NewCache(cmp.Or(o.CacheBytes, cacheBytesDefault))
 	defer cache.Unref() // the database holds its own reference
 	e.opts = e.pebbleOptions(o, cache)
 	db, err := pebble.Open(o.Dir, e.opts)
@@ -98,13 +99,6 @@ func OpenPebble(o Options) (Engine, error) {
 	return e, nil
 }
 
-func orDefault[T int64 | uint64](v, def T) T {
-	if v == 0 {
-		return def
-	}
-	return v
-}
-
 // pebbleOptions translates our options.
 func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Options {
 	log := &logBridge{log: o.Logger.With("part", "engine"), onFatal: o.OnFatal}
@@ -113,7 +107,7 @@ func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Opt
 		Cache:                       cache,
 		DisableWAL:                  true, // the Raft log is the write-ahead log
 		FormatMajorVersion:          formatVersion,
-		MemTableSize:                orDefault(o.MemtableBytes, memtableBytesDefault),
+		MemTableSize:                cmp.Or(o.MemtableBytes, memtableBytesDefault),
 		MemTableStopWritesThreshold: memtablesMax,
 		L0CompactionThreshold:       l0Compacted,
 		L0StopWritesThreshold:       math.MaxInt32, // see backlog
