@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -144,7 +145,9 @@ func runExample(t *testing.T, path, method string, params []exampleParameter, op
 
 // newExampleRig returns a rig with what the examples speak of.
 func newExampleRig(t *testing.T) *guardedRig {
-	g := newGuardedRig(t)
+	g := newGuardedRig(t, func(o *Options) {
+		o.Gateway = gateway.New(gateway.Options{Data: o.Data, Access: o.Access, Now: o.Now, Load: newLoad()})
+	})
 	for k, v := range map[string]string{"greeting": "hello", "visits": "41", "user/0": "nobody", "infra/state": `{"version":4,"serial":1}`} {
 		g.data.items[k] = &kvpb.Item{Key: []byte(k), Value: []byte(v), Version: 17}
 	}

@@ -26,7 +26,9 @@ func (s *Server) getProblems(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	return x.reply(api.Problems{Problems: api.List(problems, api.ProblemOf)})
+	out := api.Problems{Problems: api.List(problems, api.ProblemOf)}
+	x.nameHotKeys(out.Problems)
+	return x.reply(out)
 }
 
 func (s *Server) getOperations(x *exchange) error {

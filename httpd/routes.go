@@ -55,14 +55,10 @@ func (s *Server) routes() *mux.Router {
 	add := func(path string, class gateway.Class, methods ...method) {
 		m.Handle(path, newEndpoint(path, class, methods))
 	}
-	get := func(h func(*exchange) error) method { return method{http.MethodGet, gateway.NeedView, "", h} }
-	post := func(h func(*exchange) error) method { return method{http.MethodPost, gateway.NeedAdmin, "", h} }
-	other := func(name string, h func(*exchange) error) method { return method{name, gateway.NeedAdmin, "", h} }
-	read := func(n gateway.Need, h func(*exchange) error) method { return method{http.MethodGet, n, "", h} }
 	keys := func(name string, op kv.ClientOp, h func(*exchange) error) method {
 		return method{name, gateway.NeedKeys, op, h}
 	}
-	const data, control, probe = gateway.ClassData, gateway.ClassControl, gateway.ClassProbe
+	const data = gateway.ClassData
 
 	// The hottest first: mux tries them in order.
 	add(keyPrefix+`{key:(?s:.*)}`, data, keys(http.MethodGet, kv.ClientGet, s.getKey), keys(http.MethodPut, kv.ClientPut, s.putKey),
@@ -78,7 +74,18 @@ func (s *Server) routes() *mux.Router {
 	add("/v1/keyspaces/{id}/leases", data, keys(http.MethodGet, "", s.getLeases), keys(http.MethodPost, "", s.grantLease))
 	add("/v1/keyspaces/{id}/leases/{lease}", gateway.ClassSession, keys(http.MethodGet, "", s.getLease), keys(http.MethodDelete, "", s.revokeLease))
 	add("/v1/keyspaces/{id}/leases/{lease}/renew", gateway.ClassSession, keys(http.MethodPost, "", s.renewLease))
-	add("/v1/keyspaces/{id}/load", data, post(s.loadKeyspace))
+	add("/v1/keyspaces/{id}/load", data, method{http.MethodPost, gateway.NeedAdmin, "", s.loadKeyspace})
+	s.addControlRoutes(add)
+	return m
+}
+
+// addControlRoutes adds the routes that show or change the cluster, and the probes.
+func (s *Server) addControlRoutes(add func(path string, class gateway.Class, methods ...method)) {
+	get := func(h func(*exchange) error) method { return method{http.MethodGet, gateway.NeedView, "", h} }
+	post := func(h func(*exchange) error) method { return method{http.MethodPost, gateway.NeedAdmin, "", h} }
+	other := func(name string, h func(*exchange) error) method { return method{name, gateway.NeedAdmin, "", h} }
+	read := func(n gateway.Need, h func(*exchange) error) method { return method{http.MethodGet, n, "", h} }
+	const control, probe = gateway.ClassControl, gateway.ClassProbe
 
 	add("/v1/cluster", control, get(s.getCluster))
 	add("/v1/nodes", control, get(s.getNodes))
@@ -97,6 +104,8 @@ func (s *Server) routes() *mux.Router {
 	add("/v1/keyspaces/{id}", control, read(gateway.NeedToken, s.getKeyspace), other(http.MethodPut, s.putKeyspace), other(http.MethodDelete, s.dropKeyspace))
 	add("/v1/rebalance", control, post(s.rebalance))
 	add("/v1/upgrade/finalize", control, post(s.finalizeUpgrade))
+	add("/v1/hot", control, read(gateway.NeedToken, s.getHot))
+	add("/v1/history", control, get(s.getHistory))
 	add("/v1/problems", control, get(s.getProblems))
 	add("/v1/check", control, get(s.getCheck), post(s.beginCheck))
 	add("/v1/events", control, get(s.getEvents))
@@ -117,7 +126,6 @@ func (s *Server) routes() *mux.Router {
 	add("/readyz", probe, read(gateway.NeedNothing, s.getReady))
 	add("/metrics", probe, read(gateway.NeedLastToken, s.getMetrics))
 	add("/openapi.json", control, read(gateway.NeedNothing, s.getOpenAPI))
-	return m
 }
 
 // find returns a method, nil if there is none.

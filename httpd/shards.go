@@ -71,11 +71,12 @@ func summarize(shards []kv.ShardInfo, nodes []kv.NodeInfo, replicationFactor, to
 	}
 	sum := &api.ShardSummary{Shards: len(shards), FewestReplicas: replicationFactor}
 	type ranked struct{ at, urgency int }
-	order := make([]ranked, len(shards))
+	order, total := make([]ranked, len(shards)), 0.0
 	for i := range shards {
 		sh := &shards[i]
 		answering, voters := countVoters(sh, alive)
 		sum.Keys += sh.Keys
+		total += sh.Reads + sh.Writes
 		sum.FewestReplicas = min(sum.FewestReplicas, answering)
 		urgency := 0
 		count := func(n *int, is bool, u int) {
@@ -91,8 +92,14 @@ func summarize(shards []kv.ShardInfo, nodes []kv.NodeInfo, replicationFactor, to
 		count(&sum.Changing, sh.Change.Kind != "", 1)
 		order[i] = ranked{i, urgency}
 	}
+	// Among shards in trouble, load counts only if it stands out. So the choice is the same next time.
+	load := func(r ranked) float64 {
+		if l := shards[r.at].Reads + shards[r.at].Writes; r.urgency == 0 || l >= 2*total/float64(len(shards)) {
+			return l
+		}
+		return 0
+	}
 	slices.SortStableFunc(order, func(a, b ranked) int {
-		load := func(r ranked) float64 { return shards[r.at].Reads + shards[r.at].Writes }
 		return cmp.Or(cmp.Compare(b.urgency, a.urgency), cmp.Compare(load(b), load(a)))
 	})
 	order = order[:min(top, len(order))]

@@ -81,9 +81,17 @@ func problemsTable(problems []client.Problem) table {
 	var t table
 	for i := range problems {
 		p := &problems[i]
-		t.add(text(string(p.Severity)), text(shown(p.Code)), text(timeShown(p.Since.Time)), text(shown(p.Summary)), text(dash(shown(p.Help))), text(dash(shown(p.Command))))
+		t.add(text(string(p.Severity)), text(shown(p.Code)), text(timeShown(p.Since.Time)), text(shown(summaryOf(p))), text(dash(shown(p.Help))), text(dash(shown(p.Command))))
 	}
 	return t
+}
+
+// summaryOf returns the summary of a problem, with its key if it has one.
+func summaryOf(p *client.Problem) string {
+	if p.Key == "" {
+		return p.Summary
+	}
+	return fmt.Sprintf("%s; the key is %q", p.Summary, p.Key)
 }
 
 // problemLines formats each problem as a short paragraph: the problem, the remedy, and the
@@ -97,7 +105,7 @@ func problemLines(problems []client.Problem, width int, colours bool) []string {
 		if colour := map[kv.Severity]string{kv.SeverityCritical: red, kv.SeverityWarning: yellow}[p.Severity]; colours && colour != "" {
 			severity = "\x1b[" + colour + "m" + severity + "\x1b[0m"
 		}
-		for _, part := range []string{p.Summary, p.Help} {
+		for _, part := range []string{summaryOf(p), p.Help} {
 			for _, line := range wrapped(shown(part), width-indent) {
 				out = append(out, severity+line)
 				severity = strings.Repeat(" ", indent)

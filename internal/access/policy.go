@@ -113,6 +113,24 @@ func (p *Policy) Writable() []*kvpb.KeyRange {
 	return out
 }
 
+// Readable returns the parts of a range that may be read, in ascending order.
+func (p *Policy) Readable(within kv.Span) (out []kv.Span) {
+	for _, s := range p.read {
+		part := kv.Span{Start: s.start, End: s.end}
+		if !part.Overlaps(within) {
+			continue
+		}
+		if bytes.Compare(within.Start, part.Start) > 0 {
+			part.Start = within.Start
+		}
+		if len(within.End) > 0 && part.Contains(within.End) {
+			part.End = within.End
+		}
+		out = append(out, part)
+	}
+	return out
+}
+
 func (p *Policy) allows(op *Op) bool {
 	switch op.Act {
 	case Read:

@@ -12,6 +12,7 @@ type Options struct {
 	Data   Data
 	Access Access // nil: requests need no token, and may do everything
 	Limits Limits
+	Load   Load // nil: there are no hot keys and no history
 	// Level returns the cluster's level; nil: kv.Level3.
 	Level func() kv.Level
 	// Now is the clock that dates request ids and expires tokens; nil: time.Now.

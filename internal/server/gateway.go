@@ -12,6 +12,10 @@ func (p *process) newGateway(tokens gateway.Access) *gateway.Gateway {
 		Access: tokens,
 		Level:  p.node.Level,
 		Limits: p.config.Clients.limits(),
-		Count:  func(o gateway.Operation) { p.meter.Operation(metrics.Operation(o)) },
+		Load:   p.node.load,
+		Count: func(o gateway.Operation) {
+			p.meter.Operation(metrics.Operation(o))
+			p.node.load.recorder.Observe(o.Op, o.Code, o.Duration, o.Waited)
+		},
 	})
 }

@@ -184,6 +184,7 @@ func (p *process) serve(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, p.closeNode(ctx))
 	}
+	defer p.node.load.start(ctx)()
 	gate := p.newGateway(authn.tokens)
 	if p.stopEtcd, err = p.serveEtcd(ctx, gate); err != nil {
 		return errors.Join(err, l.Close(), p.closeNode(ctx))

@@ -189,11 +189,11 @@ type admin struct {
 // watchProblemsMax bounds the shards that a node names in every report as holding up its watches.
 const watchProblemsMax = 8
 
-// problems returns what only the process knows of a node: open ports, expiring certificates, and watches
-// that wait.
+// problems returns what only the process knows of a node: open ports, expiring certificates, watches that
+// wait, and hot keys.
 func (p *process) problems(n *Node) []kv.Problem {
 	self, name, now := n.identity.Node(), n.name(), time.Now()
 	watches := watchProblems(self, name, n.router.WatchesBlocked(), now)
 	return slices.Concat(p.config.exposure().problems(self, name), watches[:min(len(watches), watchProblemsMax)],
-		expiryProblems(self, name, p.validities(), now))
+		expiryProblems(self, name, p.validities(), now), *n.load.problems.Load())
 }

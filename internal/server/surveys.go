@@ -10,12 +10,14 @@ import (
 type surveys struct {
 	survey    *survey.Survey
 	auditLogs *auth.AuditLogs
+	load      *clusterLoad
 }
 
 // openSurveys registers the questions that the node answers. The mesh has not started yet.
 func (n *Node) openSurveys() {
 	n.survey = survey.New(n.mesh, n.memberNames)
 	n.auditLogs = auth.NewAuditLogs(n.survey)
+	n.load = newClusterLoad(n)
 }
 
 // memberNames returns the ids and names of the nodes that this node knows. It does not need the meta

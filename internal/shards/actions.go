@@ -118,7 +118,7 @@ func (a controlActions) Destroy(ctx context.Context, id kv.ServerID) error {
 		return err
 	}
 	if _, there := a.set.host.Replica(id.Shard); !there {
-		a.set.loads.forget(id.Shard)
+		a.set.loads.Forget(id.Shard)
 	}
 	return nil
 }

@@ -3,7 +3,7 @@
 //
 //	set.go, machine.go, meta.go   a node's Set, and the state machines as raftnode wants them
 //	local.go, overdue.go          proposals and reads for the router; keys that expired long ago
-//	replicas.go, loads.go         reports for the control plane
+//	replicas.go                   reports for the control plane
 //	actions.go                    its orders: changes of members,
 //	splits.go, merges.go          of ranges,
 //	succession.go                 and a successor for a shard that has lost its majority

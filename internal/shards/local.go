@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/load"
 	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -13,7 +14,7 @@ import (
 // Local implements router.Local with this node's replicas.
 type Local struct {
 	host        *raftnode.Host
-	loads       *loads
+	loads       *load.Meter
 	revocations *revocations
 	admit       func(*raftnode.Replica, []byte) error
 }
@@ -32,7 +33,7 @@ func (l Local) Submit(ctx context.Context, shard kv.ShardID, p proposal.Proposal
 	}
 	result, err := l.revocations.propose(ctx, r, p)
 	if err == nil {
-		l.loads.of(shard).wrote(p.Data, p.Versions)
+		l.loads.Wrote(shard, p.Data, p.Versions, result)
 	}
 	return result, err
 }
@@ -83,8 +84,8 @@ func (l Local) Read(shard kv.ShardID, req *kvpb.ReadRequest) (*kvpb.ReadResponse
 	if !ok {
 		return nil, noReplica(shard) // the meta shard holds no keys
 	}
-	l.loads.of(shard).read(req)
 	resp := m.Read(req)
+	l.loads.Read(shard, req, resp)
 	if req.Leases != nil { // the applied time stands still while nothing is written
 		resp.NowMs = max(resp.NowMs, r.NowMs())
 	}

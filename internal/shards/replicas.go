@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/load"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement"
@@ -18,7 +19,7 @@ import (
 type controlReplicas struct {
 	host  *raftnode.Host
 	logs  *raftnode.NodeLogs
-	loads *loads
+	loads *load.Meter
 	shard func(key []byte) (*kvpb.ShardDescriptor, bool) // the one that owns a key
 }
 
@@ -49,7 +50,7 @@ func (c controlReplicas) States() []placement.ReplicaState {
 		if m, ok := r.Machine().(Machine); ok {
 			stats := m.Stats()
 			s.Descriptor, s.Bytes, s.Keys = m.Descriptor(), stats.Bytes, stats.Keys
-			s.Reads, s.Writes = c.loads.served(m.Shard())
+			s.Reads, s.Writes = c.loads.Served(m.Shard())
 			s.FrozenIndex, s.FrozenInto = m.Frozen()
 			if s.Status.Problem == nil {
 				s.Status.Problem = cmp.Or(stuckTransaction(r, m, c.shard), timeAhead(r))

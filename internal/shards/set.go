@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/quorate-db/quorate/internal/load"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -35,7 +36,7 @@ type Set struct {
 	db   *store.DB
 	host *raftnode.Host
 
-	loads        *loads
+	loads        *load.Meter
 	revocations  revocations
 	shapes       *shapes
 	sweeper      *sweeper
@@ -44,7 +45,7 @@ type Set struct {
 
 // New returns a Set that has not started.
 func New(o Options) *Set {
-	s := &Set{self: o.Self, logs: o.Logs, now: o.Now, log: o.Logger, loads: &loads{}, snapshotRate: newSnapshotRate()}
+	s := &Set{self: o.Self, logs: o.Logs, now: o.Now, log: o.Logger, loads: load.NewMeter(o.Now), snapshotRate: newSnapshotRate()}
 	s.shapes = newShapes(o.Self, o.Map, s.loads, o.Logger)
 	return s
 }
@@ -93,7 +94,10 @@ func (s *Set) Map() *meta.Map { return s.shapes.shards }
 func (s *Set) SnapshotRate() *rate.Limiter { return s.snapshotRate }
 
 // Served returns the reads and writes that the replica of a shard has served since the node started.
-func (s *Set) Served(shard kv.ShardID) (reads, writes uint64) { return s.loads.served(shard) }
+func (s *Set) Served(shard kv.ShardID) (reads, writes uint64) { return s.loads.Served(shard) }
+
+// Load returns what clients ask of the replicas.
+func (s *Set) Load() *load.Meter { return s.loads }
 
 // Replica returns the replica of a data shard and its state machine.
 func (s *Set) Replica(shard kv.ShardID) (*raftnode.Replica, Machine, error) {

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/load"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/kv/planted"
@@ -43,7 +44,7 @@ type shapes struct {
 	host   *raftnode.Host
 	db     *store.DB
 	shards *meta.Map
-	loads  *loads
+	loads  *load.Meter
 	self   kv.NodeID
 	log    *slog.Logger
 	state  func() *meta.State
@@ -60,7 +61,7 @@ type shapes struct {
 	missed map[kv.ServerID]time.Time // since when; of run
 }
 
-func newShapes(self kv.NodeID, shards *meta.Map, loads *loads, log *slog.Logger) *shapes {
+func newShapes(self kv.NodeID, shards *meta.Map, loads *load.Meter, log *slog.Logger) *shapes {
 	s := &shapes{
 		self: self, shards: shards, loads: loads, log: log,
 		wake: make(chan struct{}, 1), missed: map[kv.ServerID]time.Time{},
@@ -262,7 +263,7 @@ func (s *shapes) absorbed(right kv.ShardID) error {
 			return err
 		}
 	}
-	s.loads.forget(right)
+	s.loads.Forget(right)
 	return s.db.ForgetAbsorbed(right)
 }
 

@@ -122,7 +122,7 @@ func (a controlActions) splitKey(ctx context.Context, m Machine, d *kvpb.ShardDe
 		}
 		return order.Key, nil
 	case order.ByLoad:
-		return a.set.loads.of(order.Shard).splitKey(d)
+		return a.set.loads.SplitKey(d)
 	}
 	key, ok, err := m.SplitKey(ctx)
 	if err == nil && !ok {

@@ -1,6 +1,10 @@
 package api
 
-import "github.com/quorate-db/quorate/kv"
+import (
+	"encoding/json"
+
+	"github.com/quorate-db/quorate/kv"
+)
 
 // Operation is a change of the cluster that takes longer than a request. It continues after the
 // call that started it has returned, also under another leader of the meta shard.
@@ -70,6 +74,32 @@ type Problem struct {
 	Node     string      `json:"node,omitempty"`
 	Shard    kv.ShardID  `json:"shard,omitempty"`
 	Since    Time        `json:"since,omitzero"`
+	Key      string      `json:"-"` // that is too busy, if the caller may know it
+}
+
+type problemFields Problem // without its methods
+
+type problemJSON struct {
+	*problemFields
+	Key    *string `json:"key,omitempty"`
+	KeyB64 []byte  `json:"key_b64,omitempty"`
+}
+
+// MarshalJSON implements json.Marshaler.
+func (p Problem) MarshalJSON() ([]byte, error) {
+	out := problemJSON{problemFields: (*problemFields)(&p)}
+	if p.Key != "" {
+		out.Key, out.KeyB64 = Encode(p.Key)
+	}
+	return json.Marshal(out)
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (p *Problem) UnmarshalJSON(b []byte) error {
+	in := problemJSON{problemFields: (*problemFields)(p)}
+	err := json.Unmarshal(b, &in)
+	p.Key = Decode(in.Key, in.KeyB64)
+	return err
 }
 
 // Problems is a list of problems.
@@ -79,7 +109,7 @@ type Problems struct {
 
 // ProblemOf returns the document for a problem.
 func ProblemOf(p *kv.Problem) Problem {
-	return Problem{p.Code, p.Severity, p.Summary, p.Help, p.Command, nodeOf(p.Node), p.Shard, optionalTimeOf(p.SinceMs)}
+	return Problem{p.Code, p.Severity, p.Summary, p.Help, p.Command, nodeOf(p.Node), p.Shard, optionalTimeOf(p.SinceMs), ""}
 }
 
 // Event is something that happened in the cluster.

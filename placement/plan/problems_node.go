@@ -13,11 +13,18 @@ import (
 
 // selfReported adds the problems that nodes report of themselves.
 func (f *findings) selfReported() {
+	hot := map[uint64]bool{} // each replica that serves reads of a hot key reports it
 	for _, n := range f.nodes {
 		if !f.in.alive(kv.NodeID(n.node.Id)) {
 			continue
 		}
 		for _, reported := range f.in.Health[kv.NodeID(n.node.Id)].Report.GetProblems() {
+			if reported.Code == "hot-key" {
+				if hot[reported.Shard] {
+					continue
+				}
+				hot[reported.Shard] = true
+			}
 			p := proto.CloneOf(reported)
 			if p.Node = n.node.Id; !strings.Contains(p.Summary, "node "+n.node.Name) {
 				p.Summary = "node " + n.node.Name + ": " + p.Summary

@@ -18,6 +18,12 @@ const (
 	MethodDigest  Method = 102 // a replica's digest at a time
 )
 
+// The methods with which nodes show each other their load. Earlier releases lack them.
+const (
+	MethodHot     Method = 104 // the busiest keys in the node's sample
+	MethodHistory Method = 120 // its load in the last hour
+)
+
 // LacksMethod reports whether err is the answer of a node that has no handler for the method,
 // because it runs an earlier release. Those releases mark that only by their text.
 func LacksMethod(err error) bool {
