@@ -18,6 +18,7 @@ type schedule struct {
 	start    time.Time
 	deadline time.Time
 	server   time.Duration // for Quorate-Timeout; ends before the deadline
+	explain  bool          // ask for Server-Timing
 }
 
 // transportError is a failure to get an answer.
@@ -81,7 +82,7 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 		ep, routed := c.choose(&st, now)
 		st.attempts++
 		st.routed = routed
-		resp, err := c.roundTrip(ctx, ep, req, c.schedule(&st, now))
+		resp, err := c.explained(ctx, ep, req, c.schedule(&st, now))
 		if routed {
 			c.routes.observe(ep, req, &resp, err, now)
 		}
@@ -203,7 +204,7 @@ func (c *Client) answered(st *call, ep *endpoint, resp *response, e *Error, now 
 	if e.Version == 0 && e.Code == kv.CodeConditionFailed {
 		e.Version = resp.version
 	}
-	e.RetryAfter, e.Endpoint, e.body = resp.retryAfter, ep.host, resp.body
+	e.RetryAfter, e.Endpoint, e.RequestID, e.body = resp.retryAfter, ep.host, resp.requestID, resp.body
 	switch e.Code {
 	case kv.CodeDraining, kv.CodeUnavailable, kv.CodeTimeout, kv.CodeOutcomeUnknown:
 		ep.failed(now, lost) // the node may be cut off from the others

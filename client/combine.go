@@ -75,7 +75,7 @@ func (c *Client) lanesFor(ctx context.Context, key string) (*lanes, time.Time) {
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
 	}
-	if key == "" || len(key) > kv.KeyBytesMax || deadline.Sub(now) < combineLeft {
+	if key == "" || len(key) > kv.KeyBytesMax || deadline.Sub(now) < combineLeft || explainer(ctx) != nil {
 		return nil, deadline
 	}
 	t := c.routes.await(ctx, min(combineLeft, deadline.Sub(now)/4))

@@ -31,13 +31,15 @@ type Error struct {
 	Limit      int64         // the limit that was exceeded, if one was
 	RetryAfter time.Duration // what the server asks to wait
 	Endpoint   string        // the endpoint of the last attempt, "host:port"
+	RequestID  string        // of the last attempt, as in the node's log and `quorate slow`; "" if no answer came
 	Attempts   int           // how many were made
 	Cause      error         // the failure of the connection, or the context's error
 
 	body []byte // of the answer
 }
 
-// Error returns the detail together with code, outcome and endpoint.
+// Error returns the detail together with code, outcome and endpoint. If the cause lies in the cluster,
+// it adds the request id.
 func (e *Error) Error() string {
 	text := string(e.Code)
 	if e.Detail != "" {
@@ -48,6 +50,9 @@ func (e *Error) Error() string {
 	}
 	if e.Endpoint != "" && e.Status == 0 {
 		text += " [" + e.Endpoint + "]"
+	}
+	if e.RequestID != "" && (e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests) {
+		text += " [request " + e.RequestID + "]"
 	}
 	return text
 }
@@ -124,6 +129,7 @@ type problemFields struct {
 	Outcome   string `json:"outcome"`
 	Retryable *bool  `json:"retryable"`
 	Limit     int64  `json:"limit"`
+	RequestID string `json:"request_id"`
 }
 
 // decodeProblem makes an Error of an answer that is not a success. Answers that
@@ -145,6 +151,8 @@ func (p *problemFields) toError(status int, read bool) *Error {
 		Status:  status,
 		Detail:  p.Detail,
 		Limit:   p.Limit,
+
+		RequestID: p.RequestID,
 	}
 	if e.Detail == "" {
 		e.Detail = p.Title

@@ -82,6 +82,8 @@ type response struct {
 	shard       kv.ShardID
 	servedBy    string
 	cluster     string
+	requestID   string
+	timing      string // Server-Timing
 	consistency kv.Consistency
 	deleted     int // Quorate-Deleted
 	revision    int64

@@ -74,7 +74,11 @@ func (t *transport) roundTrip(ctx context.Context, ep *endpoint, req *request, a
 	if ep.own != nil {
 		rt = ep.own
 	}
-	answer, err := rt.RoundTrip(t.build(ctx, ep, req, at.server))
+	r := t.build(ctx, ep, req, at.server)
+	if at.explain {
+		r.Header["Quorate-Explain"] = []string{"true"}
+	}
+	answer, err := rt.RoundTrip(r)
 	if err != nil {
 		if t.own != nil && ctx.Err() != nil && !neverSent(err) && connections.Load() == 0 {
 			err = &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()} // net/http gave up waiting for it
@@ -83,6 +87,9 @@ func (t *transport) roundTrip(ctx context.Context, ep *endpoint, req *request, a
 	}
 	defer answer.Body.Close()
 	resp := responseFrom(answer)
+	if at.explain {
+		resp.timing = strings.Join(answer.Header["Server-Timing"], ",")
+	}
 	// Without an idempotency key, net/http repeats only a write of which it has sent nothing.
 	resp.resent = req.idempotencyKey != "" && connections.Load() > 1
 	if resp.body, err = readBody(answer, t.bodyMax); err != nil {
@@ -147,6 +154,7 @@ func responseFrom(a *http.Response) response {
 	resp.contentType = first("Content-Type")
 	resp.expires = first("Quorate-Expires")
 	resp.servedBy = first("Quorate-Served-By")
+	resp.requestID = first(headerRequestID)
 	resp.cluster = first(headerCluster)
 	resp.consistency = kv.Consistency(first("Quorate-Consistency"))
 	resp.version = versionOf(first("Quorate-Version"), first("Etag"))

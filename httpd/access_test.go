@@ -91,6 +91,7 @@ var routeCases = []routeCase{
 	{"admin", "GET", "/v1/audit", "/v1/audit", ""}, {"admin", "HEAD", "/v1/audit", "/v1/audit", ""},
 	{"token", "GET", "/v1/hot", "/v1/hot", ""}, {"token", "HEAD", "/v1/hot", "/v1/hot", ""},
 	{"view", "GET", "/v1/history", "/v1/history", ""}, {"view", "HEAD", "/v1/history", "/v1/history", ""},
+	{"token", "GET", "/v1/slow", "/v1/slow", ""}, {"token", "HEAD", "/v1/slow", "/v1/slow", ""},
 	{"token", "GET", "/v1/limits", "/v1/limits", ""}, {"token", "HEAD", "/v1/limits", "/v1/limits", ""},
 	{"token", "GET", "/v1/version", "/v1/version", ""}, {"token", "HEAD", "/v1/version", "/v1/version", ""},
 	{"open", "GET", "/livez", "/livez", ""}, {"open", "HEAD", "/livez", "/livez", ""},
@@ -198,7 +199,7 @@ func (g *guardedRig) wantDenied(name string, a answer, c routeCase, status int) 
 		}
 	}
 	for h := range a.header {
-		if strings.HasPrefix(h, "Quorate-") || h == "Etag" {
+		if strings.HasPrefix(h, "Quorate-") && h != headerRequestID || h == "Etag" {
 			t.Errorf("%s has the header %s", name, h)
 		}
 	}

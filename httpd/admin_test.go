@@ -201,7 +201,7 @@ func TestAdminRoutes(t *testing.T) {
 		{"GET /v1/check", 200, "check false", `{"nodes":[{"node":"00000000000000a1","name":"one","running":true,"began":"2023-11-14T22:13:20.123Z","bytes":5,"shards":2,"damage":["bad"]}]}`},
 		{"POST /v1/upgrade/finalize", 200, "finalize", `{"level":3}`},
 		{"GET /v1/events", 200, "events 0 100", `{"events":[],"next":0}`},
-		{"GET /v1/config", 200, "config", `{"revision":7,"replication_factor":3,"dead_grace":"5m","history":"10m","backup_every":"0s","split_bytes":268435456,"grow_bytes":17179869184,"split_load":5000,"merge_bytes":16777216,"auto_balance":true,"leader_zone":"","snapshot_rate":67108864,"moves_per_node":2,"moves_per_cluster":8,"auto_finalize":false}`},
+		{"GET /v1/config", 200, "config", `{"revision":7,"replication_factor":3,"dead_grace":"5m","history":"10m","backup_every":"0s","split_bytes":268435456,"grow_bytes":17179869184,"split_load":5000,"merge_bytes":16777216,"auto_balance":true,"leader_zone":"","snapshot_rate":67108864,"moves_per_node":2,"moves_per_cluster":8,"auto_finalize":false,"slow_threshold":"100ms"}`},
 	} {
 		method, target, _ := strings.Cut(c.line, " ")
 		got := r.want(r.do(method, target, ""), c.status)

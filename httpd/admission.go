@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/gateway"
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -38,9 +39,10 @@ func (s *Server) onState(conn net.Conn, state http.ConnState) {
 // socket's buffer, so that writing it does not block.
 func full() []byte {
 	p := refusal(kv.CodeOverloaded, "too many connections to this node")
-	body := p.appendJSON(nil)
+	id := timing.NewID()
+	body := p.appendJSON(nil, id)
 	head := "HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/problem+json\r\nCache-Control: no-store\r\nCross-Origin-Resource-Policy: same-origin\r\nRetry-After: 1\r\nConnection: close\r\n"
-	head += "Content-Length: " + strconv.Itoa(len(body)) + "\r\n\r\n"
+	head += headerRequestID + ": " + id + "\r\nContent-Length: " + strconv.Itoa(len(body)) + "\r\n\r\n"
 	return append([]byte(head), body...)
 }
 

@@ -11,9 +11,11 @@ import (
 // The headers that a page of another origin may send, and those that it may read.
 var (
 	headerAllowHeaders = []string{"Authorization, Content-Digest, Content-MD5, Content-Type, Digest, Idempotency-Key, If-Match, If-None-Match, " +
-		"Last-Event-ID, Quorate-Challenge, Quorate-Cluster, Quorate-Expect-Cluster, Quorate-Fence, Quorate-Timeout, Repr-Digest, Traceparent, Tracestate"}
+		"Last-Event-ID, Quorate-Challenge, Quorate-Cluster, Quorate-Expect-Cluster, Quorate-Explain, Quorate-Fence, " +
+		"Quorate-Timeout, Repr-Digest, Traceparent, Tracestate"}
 	headerExposeHeaders = []string{"Date, ETag, Link, Quorate-Cluster, Quorate-Consistency, Quorate-Consistency-Asked, Quorate-Deleted, Quorate-Expires, " +
-		"Quorate-Lease, Quorate-Proof, Quorate-Replayed, Quorate-Revision, Quorate-Served-By, Quorate-Shard, Quorate-Version, Retry-After"}
+		"Quorate-Lease, Quorate-Proof, Quorate-Replayed, Quorate-Request-Id, " +
+		"Quorate-Revision, Quorate-Served-By, Quorate-Shard, Quorate-Version, Retry-After, Server-Timing"}
 	headerMaxAge     = []string{"600"}
 	headerVaryOrigin = []string{"Origin"}
 )

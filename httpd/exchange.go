@@ -10,6 +10,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/quorate-db/quorate/internal/gateway"
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -40,11 +41,13 @@ type exchange struct {
 	gate   gateway.Request // the only way to keys, and the request's deadline
 	method string
 	route  string
+	id     string // of the request
 
 	match mux.RouteMatch
 	query query
 	buf   []byte // scratch for what is written
 
+	explain  bool   // the response gets Server-Timing
 	readOnly bool   // a POST that changes nothing
 	target   string // for the audit log
 
@@ -71,8 +74,9 @@ const bufBytesKept = 64 << 10
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	started := time.Now()
 	x := s.pool.Get().(*exchange)
-	x.w, x.r, x.method = w, r, r.Method
+	x.w, x.r, x.method, x.id = w, r, r.Method, timing.NewID()
 	defer s.finish(x, started)
+	w.Header()[headerRequestID] = []string{x.id}
 	w.Header()["Cross-Origin-Resource-Policy"] = headerSameOrigin
 	if id := s.clusterHeader(); id != nil {
 		w.Header()[headerCluster] = id
@@ -98,7 +102,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *Server) finish(x *exchange, started time.Time) {
 	if v := recover(); v != nil {
 		if v != http.ErrAbortHandler {
-			s.log.Error("panic in handler", "route", x.route, "panic", v, "stack", string(debug.Stack()))
+			s.log.Error("panic in handler", "request_id", x.id, "route", x.route, "panic", v, "stack", string(debug.Stack()))
 		}
 		if v == http.ErrAbortHandler || x.status != 0 {
 			x.status = max(x.status, http.StatusInternalServerError)
@@ -140,6 +144,9 @@ func (x *exchange) Header() http.Header { return x.w.Header() }
 func (x *exchange) WriteHeader(status int) {
 	if x.status == 0 {
 		x.status = status
+		if x.explain {
+			x.setServerTiming()
+		}
 		x.w.WriteHeader(status)
 	}
 }
@@ -166,7 +173,7 @@ func (x *exchange) writeBody(b []byte) {
 	n, err := x.w.Write(b)
 	x.bytesOut += int64(n)
 	if err != nil && x.outcome == kv.OutcomeNone {
-		x.s.log.Debug("response not delivered", "route", x.route, "error", err)
+		x.s.log.Debug("response not delivered", "request_id", x.id, "route", x.route, "error", err)
 	}
 }
 

@@ -122,9 +122,14 @@ func (r *rig) send(req *http.Request, body string, headers ...string) answer {
 		r.t.Fatalf("%s %.80s: %v", req.Method, req.URL, err)
 	}
 	r.data.settle()
-	a := answer{resp.StatusCode, resp.Header, string(b)}
+	a := answer{resp.StatusCode, resp.Header, withoutRequestID(resp.Header, string(b))}
 	r.validate(req, body, resp, b)
 	return a
+}
+
+// withoutRequestID returns a body without the member that repeats the header with the request's id.
+func withoutRequestID(h http.Header, body string) string {
+	return strings.ReplaceAll(body, `,"request_id":"`+h.Get(headerRequestID)+`"`, "")
 }
 
 // refused are the statuses of requests that the contract need not allow.

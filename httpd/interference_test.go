@@ -169,7 +169,10 @@ func TestWhatMayNotBeReadMakesNoDifference(t *testing.T) {
 			}
 			got := w.ask(text, method, target, body, r.IntN(6) == 0)
 			a, b := got[0], got[1]
-			if a.Code != b.Code || a.Body.String() != b.Body.String() || !reflect.DeepEqual(a.Header(), b.Header()) {
+			bodyA, bodyB := withoutRequestID(a.Header(), a.Body.String()), withoutRequestID(b.Header(), b.Body.String())
+			a.Header().Del(headerRequestID)
+			b.Header().Del(headerRequestID)
+			if a.Code != b.Code || bodyA != bodyB || !reflect.DeepEqual(a.Header(), b.Header()) {
 				t.Fatalf("seed %d, round %d, %+v: %s %s %s\n%d %v %s\n%d %v %s", seed, round, grants, method, target, body,
 					a.Code, a.Header(), a.Body, b.Code, b.Header(), b.Body)
 			}

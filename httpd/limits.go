@@ -47,6 +47,8 @@ var fixedLimits = map[string]int64{
 	"events_max":                 kv.EventsMax,
 	"audit_default":              kv.AuditDefault,
 	"audit_max":                  kv.AuditMax,
+	"slow_default":               kv.SlowDefault,
+	"slow_max":                   kv.SlowMax,
 	"keyspaces_max":              kv.KeyspacesMax,
 	"keyspace_name_bytes_max":    kv.KeyspaceNameBytesMax,
 	"quota_bytes_default":        kv.QuotaBytesDefault,

@@ -142,8 +142,8 @@ func (p *problem) statusCode() int {
 	return kindOf(p.err.Code).status
 }
 
-// appendJSON appends the problem as an object.
-func (p *problem) appendJSON(b []byte) []byte {
+// appendJSON appends the problem of a request as an object.
+func (p *problem) appendJSON(b []byte, requestID string) []byte {
 	b = append(b, `{"type":"`...)
 	b = append(b, problemTypePrefix...)
 	b = append(b, p.err.Code...)
@@ -152,6 +152,7 @@ func (p *problem) appendJSON(b []byte) []byte {
 	b = append(b, `,"status":`...)
 	b = strconv.AppendInt(b, int64(p.statusCode()), 10)
 	b = p.appendMembers(b)
+	b = appendString(append(b, `,"request_id":`...), requestID)
 	if p.guard > 0 {
 		b = append(b, `,"failed_guard":`...)
 		b = strconv.AppendInt(b, int64(p.guard-1), 10)
@@ -212,7 +213,7 @@ func (x *exchange) fail(err error) {
 		return
 	}
 	if status == http.StatusInternalServerError {
-		x.s.log.Error("request failed", "method", x.method, "route", x.route, "code", string(p.err.Code), "error", err)
+		x.s.log.Error("request failed", "request_id", x.id, "method", x.method, "route", x.route, "code", string(p.err.Code), "error", err)
 	}
 	h := x.w.Header()
 	// Headers of the body that the handler did not write.
@@ -245,7 +246,7 @@ func (x *exchange) fail(err error) {
 	if (p.close || x.bodyAhead()) && x.r.ProtoMajor == 1 { // HTTP/2 would end with all streams of the connection
 		h["Connection"] = headerClose
 	}
-	x.buf = p.appendJSON(x.buf[:0])
+	x.buf = p.appendJSON(x.buf[:0], x.id)
 	x.WriteHeader(status)
 	x.writeBody(x.buf)
 }

@@ -1,6 +1,7 @@
 package httpd
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"time"
@@ -107,6 +108,7 @@ func (s *Server) addControlRoutes(add func(path string, class gateway.Class, met
 	add("/v1/hot", control, read(gateway.NeedToken, s.getHot))
 	add("/v1/history", control, get(s.getHistory))
 	add("/v1/problems", control, get(s.getProblems))
+	add("/v1/slow", control, read(gateway.NeedToken, s.getSlow))
 	add("/v1/check", control, get(s.getCheck), post(s.beginCheck))
 	add("/v1/events", control, get(s.getEvents))
 	add("/v1/operations", control, get(s.getOperations))
@@ -157,7 +159,10 @@ func (e *endpoint) serve(x *exchange, started time.Time) {
 	}
 	x.s.gateway.Begin(x.r.Context(), &x.gate, gateway.Info{
 		Class: e.class, Need: m.needs, Op: m.op, Changes: m.name != http.MethodGet, Place: x.place(), Started: started,
+		ID: x.id, Parent: x.traceParent(),
 	})
+	explain, badExplain := x.wantsTiming()
+	x.explain = explain
 	if err := x.checkCluster(); err != nil {
 		x.fail(err)
 		return
@@ -167,10 +172,11 @@ func (e *endpoint) serve(x *exchange, started time.Time) {
 		return
 	}
 	if err := x.admit(); err != nil {
+		x.nameKey()
 		x.fail(err)
 		return
 	}
-	if err := x.checkHeaders(e, m); err != nil {
+	if err := cmp.Or(badExplain, x.checkHeaders(e, m)); err != nil {
 		x.fail(err)
 		return
 	}

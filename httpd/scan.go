@@ -374,7 +374,7 @@ func (st *stream) stop(err error, paged kv.ScanRequest) {
 		p := asProblem(err, true)
 		x.code, x.outcome = p.err.Code, p.err.Outcome
 		b = append(b, `"error":`...)
-		b = p.appendJSON(b)
+		b = p.appendJSON(b, x.id)
 		b = append(b, ',')
 	}
 	b = append(b, `"next":`...)

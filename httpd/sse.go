@@ -29,7 +29,7 @@ func (x *exchange) failAsEvent(p *problem) bool {
 	h := x.w.Header()
 	h["Content-Type"], h["Cache-Control"], h["X-Content-Type-Options"] = headerEvents, headerNoStore, headerNoSniff
 	b := strconv.AppendInt(append(x.buf[:0], "retry: "...), 1000*int64(max(p.seconds, 1)), 10)
-	x.buf = append(appendErrorLine(append(b, "\ndata: "...), p), "\n\n"...)
+	x.buf = append(x.appendErrorLine(append(b, "\ndata: "...), p), "\n\n"...)
 	x.WriteHeader(http.StatusOK)
 	x.writeBody(x.buf)
 	return true
@@ -52,6 +52,6 @@ func withValidCursor(answers iter.Seq2[kv.Changes, error]) iter.Seq2[kv.Changes,
 }
 
 // appendErrorLine appends the last line of a watch that has failed, without its end.
-func appendErrorLine(b []byte, p *problem) []byte {
-	return append(p.appendJSON(append(b, `{"type":"error","error":`...)), '}')
+func (x *exchange) appendErrorLine(b []byte, p *problem) []byte {
+	return append(p.appendJSON(append(b, `{"type":"error","error":`...), x.id), '}')
 }

@@ -58,7 +58,7 @@ func TestWatchSaysThatItWaits(t *testing.T) {
 			req, w := httptest.NewRequest("GET", "/v1/watch", nil), httptest.NewRecorder()
 			req.Header.Set("Accept", accept)
 			s.ServeHTTP(w, req)
-			return w.Body.String()
+			return withoutRequestID(w.Header(), w.Body.String())
 		}
 		if got, want := get("application/x-ndjson"), `{"type":"mark","version":"1"}
 {"type":"mark","version":"2","waiting":"shard 2: timeout"}

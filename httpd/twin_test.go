@@ -131,7 +131,9 @@ func exchangeOn(t *testing.T, c net.Conn, text []byte, methods []string, cuts []
 		if resp.Close {
 			err = nil // what the server did not read any more may reset the connection
 		}
+		body = []byte(withoutRequestID(resp.Header, string(body)))
 		resp.Header.Del("Date")
+		resp.Header.Del(headerRequestID)
 		names := slices.Sorted(maps.Keys(resp.Header))
 		text := fmt.Sprint(resp.StatusCode, resp.Close, resp.ContentLength, string(body), err)
 		for _, n := range names {

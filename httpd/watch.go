@@ -180,7 +180,7 @@ func (w *watching) run() error {
 	p := asProblem(err, true)
 	x.code, x.outcome = p.err.Code, p.err.Outcome
 	w.begin(0)
-	x.buf = appendErrorLine(x.buf, p)
+	x.buf = x.appendErrorLine(x.buf, p)
 	w.end()
 	w.flush()
 	return nil

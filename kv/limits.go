@@ -178,3 +178,9 @@ const (
 	ComparedKeysMax = 10_000
 	NestingMax      = 128
 )
+
+// SlowDefault and SlowMax are how many slow requests are listed unless a query says otherwise, and at most.
+const (
+	SlowDefault = 50
+	SlowMax     = 1000
+)

@@ -25,6 +25,7 @@ type ClusterConfig struct {
 	MovesPerNode      int      `json:"moves_per_node"`
 	MovesPerCluster   int      `json:"moves_per_cluster"`
 	AutoFinalize      bool     `json:"auto_finalize"`
+	SlowThreshold     Duration `json:"slow_threshold"`
 }
 
 // ConfigChange holds the settings to change. Those that are nil stay as they are.
@@ -43,6 +44,7 @@ type ConfigChange struct {
 	MovesPerNode      *int      `json:"moves_per_node,omitempty"`
 	MovesPerCluster   *int      `json:"moves_per_cluster,omitempty"`
 	AutoFinalize      *bool     `json:"auto_finalize,omitempty"`
+	SlowThreshold     *Duration `json:"slow_threshold,omitempty"`
 }
 
 // splitBytesDefault is also the least grow_bytes.
@@ -70,6 +72,7 @@ func DefaultClusterConfig() ClusterConfig {
 		SnapshotRate:      64 << 20,
 		MovesPerNode:      2,
 		MovesPerCluster:   8,
+		SlowThreshold:     Duration(100 * time.Millisecond),
 	}
 }
 
@@ -175,6 +178,11 @@ var Settings = []Setting{
 	}, {
 		Name: "auto_finalize", Help: "finalize an upgrade once all nodes run the new release; false = hold the level", Optional: true,
 		Field: func(c *ClusterConfig) any { return &c.AutoFinalize },
+	}, {
+		Name: "slow_threshold", Help: "a request that takes this long is logged and listed by 'quorate slow'; 0s = none", Optional: true,
+		Field: func(c *ClusterConfig) any { return &c.SlowThreshold },
+		valid: func(c *ClusterConfig) bool { return 0 <= c.SlowThreshold && c.SlowThreshold <= Duration(time.Hour) },
+		want:  "0s (none) to 1h",
 	},
 }
 

@@ -93,6 +93,9 @@ func (c *Control) allowConfig(ctx context.Context, config kv.ClusterConfig) erro
 	if meta.ConfigToProto(config).GrowBytes != nil && c.fresh(ctx).Level() < kv.Level4 {
 		return meta.NeedsLevel("changing grow_bytes", kv.Level4)
 	}
+	if meta.ConfigToProto(config).SlowThresholdNs != nil && c.fresh(ctx).Level() < kv.Level4 {
+		return meta.NeedsLevel("changing slow_threshold", kv.Level4)
+	}
 	if !config.AutoFinalize {
 		return nil
 	}

@@ -51,6 +51,7 @@ func (w *proposer) followDistance() {
 	if trip < nearby {
 		trip = 0
 	}
+	w.load.distance.Store(int64(trip))
 	w.queue.space(trip / entriesPerTrip)
 	if trip > 0 && !w.widened {
 		w.widened = true

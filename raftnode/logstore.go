@@ -84,7 +84,10 @@ func (g guardedLog) GetUint64(key []byte) (value uint64, err error) {
 func (g guardedLog) StoreLogs(logs []*adapter.Entry) error {
 	disk := &g.s.r.host.disk
 	began := disk.begin()
+	syncing := &g.s.r.proposer.load.syncing
+	syncing.Begin()
 	err := g.Guarded.StoreLogs(logs)
+	syncing.End()
 	disk.end(began)
 	if err == nil && len(logs) > 0 {
 		g.s.size.append(logs)

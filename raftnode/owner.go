@@ -54,7 +54,9 @@ func (o owner) Apply(entries []kv.Entry, undecodable error) []kv.EntryResult {
 		return nil
 	}
 	start := time.Now()
+	r.proposer.load.applying.Begin()
 	results, err := r.machine.Apply(entries)
+	r.proposer.load.applying.End()
 	if err == nil && len(results) != len(entries) {
 		err = fmt.Errorf("the machine answered %d of %d entries", len(results), len(entries))
 	}

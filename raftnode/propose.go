@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
@@ -26,6 +27,7 @@ type proposer struct {
 	widened  bool          // see followDistance; owned by the holder of turn
 	// relearn: an entry was rejected or lost, so versions must read the machine again.
 	relearn atomic.Bool
+	load    workload
 }
 
 // Propose applies a command and returns the machine's answer. It blocks until then or until ctx
@@ -63,6 +65,11 @@ func (r *Replica) propose(ctx context.Context, p *proposal) ([]byte, error) {
 	sidelined := r.sideline.next()
 	if err := r.mayPropose(); err != nil {
 		return nil, err
+	}
+	if t := timing.From(ctx); t != nil {
+		_, _, ready := r.ready()
+		wait := r.proposer.load.begin(t, ready)
+		defer wait.end()
 	}
 	p.answer = make(chan proposed, 1)
 	if !r.proposer.queue.push(p) {

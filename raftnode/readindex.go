@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/wire"
@@ -92,6 +93,7 @@ func (r *Replica) ReadIndex(ctx context.Context) error {
 		case <-time.After(readRetry):
 		case <-ctx.Done():
 		}
+		timing.From(ctx).Lap(timing.Leader)
 	}
 }
 
@@ -109,17 +111,27 @@ func (q *reader) readOnce(ctx, sidelined context.Context) error {
 		err    error
 	}
 	ch := make(chan result, 1)
+	t, phase := timing.From(ctx), timing.Confirm
+	if _, known := r.leader(); !known {
+		phase = timing.Leader
+	}
 	q.join(readWait{done: func(a readAnswer, err error) { ch <- result{a, err} }})
 	var got result
 	select {
 	case got = <-ch:
+		if got.err != nil {
+			phase = timing.Leader
+		}
 	case <-sidelined.Done():
-		return r.errNotLeader()
+		got.err = r.errNotLeader()
 	case <-ctx.Done():
-		return ctx.Err()
+		got.err = ctx.Err()
 	}
-	if got.err != nil {
+	if t.Lap(phase); got.err != nil {
 		return got.err
+	}
+	if t != nil && r.machine.Applied().Index < got.answer.index {
+		defer t.Lap(timing.Apply)
 	}
 	if err := q.awaitIndex(ctx, sidelined, got.answer.index); err != nil {
 		return err

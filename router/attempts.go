@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/kv/planted"
@@ -50,6 +51,8 @@ type attempts struct {
 	sent       time.Time // when the latest attempt at another node began
 	silent     kv.NodeID // the latest node that did not answer
 	avoidUntil time.Time // until then, silent is asked only if there is no other node
+
+	times *retryTimes
 }
 
 // target returns the node to ask for the leader of d. It returns the node of the latest attempt
@@ -141,6 +144,8 @@ func (a *attempts) timeout() time.Duration {
 // attempt, or the request's final error.
 func (a *attempts) again(ctx context.Context, cause error) error {
 	e := a.note(cause)
+	t := timing.From(ctx)
+	pause := a.bookFailure(t, e)
 	if !a.worthwhile(e) {
 		return a.failure(ctx, e)
 	}
@@ -170,6 +175,7 @@ func (a *attempts) again(ctx context.Context, cause error) error {
 	if h := a.r.hooks.Retried; h != nil {
 		h(a.op, e.Code)
 	}
+	defer a.bookPause(t, pause)
 	if err := a.r.sleep(ctx, delay); err != nil {
 		if kv.CodeOf(err) == kv.CodeDraining {
 			e = kv.AsError(err)

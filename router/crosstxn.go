@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/kv/planted"
@@ -60,7 +61,9 @@ func (r *Router) cross(ctx context.Context, c *command) (kv.Written, error) {
 
 // run makes attempts until one is decided or ctx ends.
 func (x *crossTxn) run(ctx context.Context) (kv.Written, error) {
+	t := timing.From(ctx)
 	for tries := 0; ; tries++ {
+		before := t.Phases()
 		w, err := x.attempt(ctx, tries > 0)
 		if err != errAnew {
 			return w, err
@@ -72,7 +75,8 @@ func (x *crossTxn) run(ctx context.Context) (kv.Written, error) {
 			x.txn = proto.CloneOf(x.txn)
 			x.txn.Guards = slices.DeleteFunc(x.txn.Guards, func(g *kvpb.Guard) bool { return g.Fence })
 		}
-		if err := x.r.sleep(ctx, x.r.timing.BackoffMin); err != nil {
+		err = x.r.sleep(ctx, x.r.timing.BackoffMin)
+		if t.Rebook(&before, timing.Lock); err != nil {
 			return kv.Written{}, x.unapplied(err)
 		}
 	}

@@ -33,6 +33,7 @@ func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.Shar
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
 	msg := &routerpb.ForwardPropose{Shard: uint64(shard), TimeoutUs: timeLeft(ctx), Versions: p.Versions, Command: p.Data}
+	msg.Timed = r.wantsPhases(ctx)
 	if p.Format >= kv.EntryFormatTransactions {
 		msg.After = proto.Uint64(uint64(p.Pack()))
 	}
@@ -50,7 +51,7 @@ func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.Shar
 func (r *Router) forwardRead(ctx context.Context, to kv.NodeID, msg *routerpb.ForwardRead, bound time.Duration) (*kvpb.ReadResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
-	msg.TimeoutUs = timeLeft(ctx)
+	msg.TimeoutUs, msg.Timed = timeLeft(ctx), r.wantsPhases(ctx)
 	req, err := proto.Marshal(msg)
 	if err != nil {
 		return nil, kv.Errorf(kv.CodeInternal, kv.OutcomeNone, "encode a read to forward: %w", err)
@@ -67,13 +68,14 @@ func (r *Router) forwardRead(ctx context.Context, to kv.NodeID, msg *routerpb.Fo
 }
 
 func (r *Router) call(ctx context.Context, op Op, to kv.NodeID, method uint16, req []byte) ([]byte, error) {
-	hook := r.hooks.Forwarded
-	if hook == nil {
-		return r.peers.Call(ctx, to, method, req)
-	}
 	began := time.Now()
 	resp, err := r.peers.Call(ctx, to, method, req)
-	hook(op, time.Since(began), err)
+	if hook := r.hooks.Forwarded; hook != nil {
+		hook(op, time.Since(began), err)
+	}
+	if err == nil {
+		resp = bookForwarded(ctx, resp)
+	}
 	return resp, err
 }
 
@@ -83,23 +85,26 @@ func (r *Router) call(ctx context.Context, op Op, to kv.NodeID, method uint16, r
 
 // handlePropose serves ForwardPropose. It does not block.
 func (r *Router) handlePropose(_ kv.NodeID, req []byte, reply func([]byte, error)) {
+	arrived := time.Now()
 	r.handlers.run(r, OpWrite, len(req), reply, func(ctx context.Context) ([]byte, error) {
-		return r.servePropose(ctx, req)
+		return r.servePropose(ctx, req, arrived)
 	})
 }
 
 // handleRead serves ForwardRead. It does not block.
 func (r *Router) handleRead(_ kv.NodeID, req []byte, reply func([]byte, error)) {
+	arrived := time.Now()
 	r.handlers.run(r, OpRead, len(req), reply, func(ctx context.Context) ([]byte, error) {
-		return r.serveRead(ctx, req)
+		return r.serveRead(ctx, req, arrived)
 	})
 }
 
-func (r *Router) servePropose(ctx context.Context, req []byte) ([]byte, error) {
+func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time) ([]byte, error) {
 	var msg routerpb.ForwardPropose
 	if err := proto.Unmarshal(req, &msg); err != nil {
 		return nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "forwarded command: %w", err)
 	}
+	ctx = timeForwarded(ctx, msg.Timed, arrived)
 	shard := kv.ShardID(msg.Shard)
 	if err := r.leadsHere(shard, kv.OutcomeNotApplied); err != nil {
 		return nil, err
@@ -115,10 +120,14 @@ func (r *Router) servePropose(ctx context.Context, req []byte) ([]byte, error) {
 	if msg.After != nil {
 		p.Format = max(p.Format, kv.EntryFormatTransactions)
 	}
-	return r.proposeHere(ctx, shard, p)
+	answer, err := r.proposeHere(ctx, shard, p)
+	if err == nil && msg.Timed {
+		answer = append(answerHead(ctx, len(answer)), answer...)
+	}
+	return answer, err
 }
 
-func (r *Router) serveRead(ctx context.Context, req []byte) ([]byte, error) {
+func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) ([]byte, error) {
 	var msg routerpb.ForwardRead
 	if err := proto.Unmarshal(req, &msg); err != nil {
 		return nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNone, "forwarded read: %w", err)
@@ -126,6 +135,7 @@ func (r *Router) serveRead(ctx context.Context, req []byte) ([]byte, error) {
 	if msg.Request == nil {
 		msg.Request = &kvpb.ReadRequest{}
 	}
+	ctx = timeForwarded(ctx, msg.Timed, arrived)
 	shard := kv.ShardID(msg.Shard)
 	var resp *kvpb.ReadResponse
 	var err error
@@ -146,10 +156,11 @@ func (r *Router) serveRead(ctx context.Context, req []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n := proto.Size(resp); n > forwardReadBytesMax && len(msg.Request.Gets) > 1 {
+	n := proto.Size(resp)
+	if n > forwardReadBytesMax && len(msg.Request.Gets) > 1 {
 		return nil, kv.Errorf(kv.CodeTooLarge, kv.OutcomeNone, "an answer of %d bytes; at most %d fit a message between nodes", n, forwardReadBytesMax)
 	}
-	answer, err := proto.Marshal(resp)
+	answer, err := proto.MarshalOptions{}.MarshalAppend(answerHead(ctx, n), resp)
 	if err != nil {
 		return nil, kv.Errorf(kv.CodeInternal, kv.OutcomeNone, "encode a read's answer: %w", err)
 	}

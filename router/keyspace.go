@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -22,6 +23,9 @@ func (r *Router) ReadKeyspace(ctx context.Context, prefix []byte, req *kvpb.Read
 			var resp *kvpb.ReadResponse
 			if resp, err = r.readKeyspaceOnce(ctx, &a, d, req, opts); err == nil {
 				s := served(kv.ShardID(d.Shard), a.target(d), opts.Consistency, resp)
+				t := timing.From(ctx)
+				t.Served(s.Shard, s.Node)
+				a.bookAnswer(t, s.Node)
 				s.Keyspace, s.At = resp.Keyspace, kv.Version(resp.At)
 				return resp, s, nil
 			} else if kv.ReasonOf(err) != 0 {
@@ -38,7 +42,7 @@ func (r *Router) readKeyspaceOnce(ctx context.Context, a *attempts, d *kvpb.Shar
 	if opts.Consistency == kv.Stale {
 		// What is compacted at one replica will be at all, so that refusal needs no leader.
 		req.At, req.MinVersion = uint64(opts.At), uint64(opts.At)
-		switch resp, err := r.local.Read(kv.ShardID(d.Shard), req); {
+		switch resp, err := r.readReplica(ctx, kv.ShardID(d.Shard), req); {
 		case err != nil:
 		case resp.Status == kvpb.Status_STATUS_OK:
 			return resp, nil

@@ -1,12 +1,14 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/quorate-db/quorate/internal/proposal"
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/kv/planted"
@@ -16,7 +18,14 @@ import (
 // readOnce makes one attempt to read from the shard d as opts asks. A linearizable read ignores
 // MinVersion: it returns every acknowledged write anyway, and the shard may never reach a
 // version that another shard has issued.
-func (r *Router) readOnce(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error) {
+func (r *Router) readOnce(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, req *kvpb.ReadRequest,
+	opts kv.ReadOptions) (_ *kvpb.ReadResponse, from kv.Served, err error) {
+	defer func() {
+		t := timing.From(ctx)
+		if t.Served(kv.ShardID(d.Shard), cmp.Or(from.Node, a.asked)); err == nil {
+			a.bookAnswer(t, from.Node)
+		}
+	}()
 	if opts.Consistency == kv.Stale {
 		resp, served, err := r.readStale(ctx, a, d, req, opts)
 		if err == nil {
@@ -103,15 +112,24 @@ func (r *Router) readLatest(ctx context.Context, a *attempts, d *kvpb.ShardDescr
 // readHere reads from this node's replica after a read index.
 func (r *Router) readHere(ctx context.Context, shard kv.ShardID, req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
 	if planted.On(planted.LocalReads) {
-		return r.local.Read(shard, req)
+		return r.readReplica(ctx, shard, req)
 	}
 	if err := r.local.ReadIndex(ctx, shard); err != nil {
 		return nil, err
 	}
 	if r.expirer != nil {
-		return r.expirer.Read(ctx, shard, req)
+		resp, err := r.expirer.Read(ctx, shard, req)
+		bookRead(ctx, resp)
+		return resp, err
 	}
-	return r.local.Read(shard, req)
+	return r.readReplica(ctx, shard, req)
+}
+
+// readReplica reads the present state of this node's replica.
+func (r *Router) readReplica(ctx context.Context, shard kv.ShardID, req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
+	resp, err := r.local.Read(shard, req)
+	bookRead(ctx, resp)
+	return resp, err
 }
 
 // settle has an idle shard apply an empty transaction, so that its last version rises to the
@@ -204,7 +222,7 @@ func (r *Router) readStaleHere(ctx context.Context, shard kv.ShardID, req *kvpb.
 			return nil, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone, "node %s may lack writes that shard %s acknowledged more than %s ago: %w", r.self, shard, maxStaleness, err)
 		}
 	}
-	return r.local.Read(shard, req)
+	return r.readReplica(ctx, shard, req)
 }
 
 // readRefusal returns the error of an answer that is not STATUS_OK. It learns from both kinds

@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -19,8 +20,8 @@ type twin struct{ keys []string }
 func (w twin) page(req kv.ScanRequest) *kvpb.ReadResponse {
 	s := &kvpb.Scan{Start: req.Start, End: req.End, Reverse: req.Reverse, Limit: uint32(req.Limit), LimitBytes: uint32(req.LimitBytes),
 		KeysOnly: req.KeysOnly, Delimiter: req.Delimiter, PrefixLen: uint32(req.PrefixLen)}
-	orDefault(&s.Limit, uint32(kv.ScanItemsDefault))
-	orDefault(&s.LimitBytes, uint32(kv.ScanBytesMax))
+	s.Limit = cmp.Or(s.Limit, uint32(kv.ScanItemsDefault))
+	s.LimitBytes = cmp.Or(s.LimitBytes, uint32(kv.ScanBytesMax))
 	resp := &kvpb.ReadResponse{}
 	scanSorted(w.keys, func(key string) *kvpb.Item {
 		it := &kvpb.Item{Key: []byte(key)}

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/router/routerpb"
@@ -71,7 +72,8 @@ func (r *Router) awaitRemoval(ctx context.Context, key []byte, began time.Time, 
 		return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "too many requests wait at this node: use another one")
 	}
 	defer r.watches.feeds.Release(1)
-	ctx, cancel := context.WithDeadline(ctx, began.Add(wait))
+	defer timing.From(ctx).Lap(timing.Wait)
+	ctx, cancel := context.WithDeadline(timing.Without(ctx), began.Add(wait))
 	defer cancel()
 	t := &kvpb.Tail{Start: key, End: append(key[:len(key):len(key)], 0)}
 	for {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/quorate-db/quorate/internal/proposal"
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/kv/planted"
@@ -141,6 +142,7 @@ func (r *Router) write(ctx context.Context, a *attempts, c *command) (*kvpb.Resu
 				return nil, served, e
 			}
 			if c.impatient && lockIn(err) != nil {
+				noteLock(timing.From(ctx), lockIn(err))
 				return nil, served, a.failure(ctx, asError(err))
 			}
 			if err := a.again(ctx, err); err != nil {
@@ -182,6 +184,8 @@ func (r *Router) propose(ctx context.Context, a *attempts, d *kvpb.ShardDescript
 	shard := kv.ShardID(d.Shard)
 	node := a.target(d)
 	served := kv.Served{Shard: shard, Node: node}
+	t := timing.From(ctx)
+	defer t.Served(shard, node)
 	var answer []byte
 	var err error
 	if node == r.self {
@@ -196,6 +200,7 @@ func (r *Router) propose(ctx context.Context, a *attempts, d *kvpb.ShardDescript
 		return nil, served, err
 	}
 	a.answered(shard, node)
+	a.bookAnswer(t, node)
 	result := &kvpb.Result{}
 	if err := proto.Unmarshal(answer, result); err != nil {
 		return nil, served, kv.Errorf(kv.CodeInternal, kv.OutcomeUnknown, "decode the answer of shard %s on node %s to a command: %w", shard, node, err)

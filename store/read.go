@@ -28,9 +28,18 @@ func (r *Replica) Read(req *kvpb.ReadRequest) *kvpb.ReadResponse {
 	if err != nil {
 		return r.corruptRead(err)
 	}
+	ranged, steps := req.Scan != nil || req.Count != nil, 0
+	if ranged {
+		steps = stepsOf(v.it)
+	}
 	resp, err := v.read(req)
 	if err == nil && req.Count != nil && resp.Status == kvpb.Status_STATUS_OK {
 		err = r.count(v, counted, req, resp)
+	}
+	if err == nil && ranged {
+		if skipped := int64(stepsOf(v.it)-steps-2*len(resp.Items)) - 2*resp.Count; skipped >= sparseStepsMin {
+			resp.Skipped = skipped
+		}
 	}
 	if err := closeWith(v.it, err); err != nil {
 		return r.corruptRead(err)

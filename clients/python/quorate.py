@@ -72,6 +72,7 @@ class Error(Exception):
     status = retry_after = 0  # of HTTP; 0 if no answer came
     version = 0  # ConditionFailed: the key's current version; 0 if it does not exist
     failed_guard = None  # ConditionFailed of a transaction: the index of the false condition
+    request_id = None  # as in the node's log and `quorate slow`; None if no answer came
 
 
 class NotFound(Error):
@@ -354,7 +355,9 @@ class _Calls:
                 again = not unknown and not self._identity.mixed
             if not again or now + max(pause, least) > deadline - 0.05:
                 if unknown and error.outcome != "unknown" and not isinstance(error, Conflict):
-                    raise _unanswered(writes, f"an earlier attempt may have been applied; the last: {error}") from error
+                    doubt = _unanswered(writes, f"an earlier attempt may have been applied; the last: {error}")
+                    doubt.request_id = error.request_id
+                    raise doubt from error
                 raise error
             yield _Pause(max(pause * random.uniform(0.5, 1), least))
             pause = min(pause * 2, 1)
@@ -849,12 +852,14 @@ def _nearest(endpoints: "list[_Endpoint]", failed: object, now: float) -> _Endpo
 
 
 def _error(code, retryable, detail="", outcome="not-applied", status=0, version=0, retry_after=None,
-           failed_guard=None, **_):
+           failed_guard=None, request_id=None, **_):
     """Returns the exception for the fields of a problem document."""
     kinds = {"not_found": NotFound, "conflict": Conflict, "condition_failed": ConditionFailed,
              "fence_lost": FenceLost, "unauthenticated": Denied, "forbidden": Denied}
     kind = OutcomeUnknown if outcome == "unknown" else kinds.get(code, Unavailable if retryable else Error)
-    error = kind(f"{code}: {detail}")
+    where = f" [request {request_id}]" if request_id and (status >= 500 or status == 429) else ""
+    error = kind(f"{code}: {detail}{where}")
+    error.request_id = request_id
     error.code, error.retryable, error.outcome, error.status = code, retryable, outcome, status
     error.version, error.retry_after, error.failed_guard = int(version), int(retry_after or 0), failed_guard
     return error

@@ -58,6 +58,7 @@ class Error(Exception):
     retry_after: int
     version: int
     failed_guard: Optional[int]
+    request_id: Optional[str]
 
 
 class NotFound(Error):

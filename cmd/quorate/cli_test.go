@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
@@ -94,7 +95,7 @@ func TestTranscripts(t *testing.T) {
 			}
 			var out strings.Builder
 			for line := range strings.Lines(d.Input) {
-				out.WriteString(hide.Replace(transcript(put.Replace(line), stdin, env)))
+				out.WriteString(requestID.ReplaceAllLiteralString(hide.Replace(transcript(put.Replace(line), stdin, env)), "request $ID"))
 			}
 			return out.String()
 		})
@@ -262,3 +263,6 @@ func TestPastFlag(t *testing.T) {
 		}
 	}
 }
+
+// requestID matches the id of a request, which differs in each run.
+var requestID = regexp.MustCompile(`request [0-9a-f]{16}`)

@@ -65,10 +65,11 @@ QUORATE_ENDPOINT, and so on. Exit codes: 0 ok, 1 error, 2 usage, 3 not found,
 		}
 	}
 	add("server", more...)
-	add("data", getCommand(env), putCommand(env), delCommand(env), addCommand(env), touchCommand(env), scanCommand(env), watchCommand(env), txnCommand(env))
+	add("data", withExplain(getCommand(env)), withExplain(putCommand(env)), withExplain(delCommand(env)), withExplain(addCommand(env)))
+	add("data", withExplain(touchCommand(env)), scanCommand(env), watchCommand(env), withExplain(txnCommand(env)))
 	add("data", lockCommand(env), leasesCommand(env), importCommand(env), exportCommand(env), backupCommand(env), restoreCommand(env))
 	add("cluster", nodesCommand(env), shardsCommand(env), topCommand(env), hotCommand(env), problemsCommand(env), eventsCommand(env), operationsCommand(env), auditCommand(env),
-		healthCommand(env), checkCommand(env), benchCommand(env))
+		slowCommand(env), healthCommand(env), checkCommand(env), benchCommand(env))
 	add("change", drainCommand(env), rebalanceCommand(env), configCommand(env), rulesCommand(env), keyspacesCommand(env), upgradeCommand(env))
 	add("change", tokenCommand(env), loginCommand(env), whoamiCommand(env))
 	root.AddCommand(manCommand(), versionCommand(env))

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/quorate-db/quorate/internal/gateway"
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -55,6 +56,7 @@ func serveAs[R any](ctx context.Context, s *Server, info gateway.Info, token str
 		defer cancel()
 	}
 	c := &call{s: s}
+	explain := describe(ctx, &info)
 	if err = c.admit(ctx, info, token); err == nil {
 		err = c.open()
 	}
@@ -62,7 +64,13 @@ func serveAs[R any](ctx context.Context, s *Server, info gateway.Info, token str
 		resp, err = do(c)
 	}
 	code, outcome := codeOf(err)
-	c.End(code, outcome)
+	var phases timing.Phases
+	if explain {
+		phases = c.Phases()
+	}
+	if ended := c.End(code, outcome); err != nil || ended.Slow || explain || info.Parent.TraceParent != "" || isJSON(ctx) {
+		identify(ctx, info.ID, &phases)
+	}
 	switch {
 	case err == nil:
 		return resp, nil

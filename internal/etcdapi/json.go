@@ -151,7 +151,7 @@ func (s *Server) serveJSON(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	j := &jsonStream{w: w, control: http.NewResponseController(w), body: &io.LimitedReader{R: r.Body}}
 	j.values = json.NewDecoder(j.body)
-	j.ctx = context.WithValue(metadata.NewIncomingContext(r.Context(), metadataOf(r.Header)), jsonKey{}, true)
+	j.ctx = context.WithValue(metadata.NewIncomingContext(r.Context(), metadataOf(r.Header)), jsonKey{}, j)
 	first, rest, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	var err error
 	switch {
@@ -190,6 +190,10 @@ func metadataOf(h http.Header) metadata.MD {
 		rpctypes.TokenFieldNameSwagger:    h["Authorization"],
 		rpctypes.TokenFieldNameGRPC:       h["Grpc-Metadata-Token"],
 		rpctypes.MetadataRequireLeaderKey: h["Grpc-Metadata-Hasleader"],
+
+		"traceparent": h["Traceparent"],
+		"tracestate":  h["Tracestate"],
+		fieldExplain:  h["Quorate-Explain"],
 	}
 }
 

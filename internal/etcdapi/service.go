@@ -57,12 +57,13 @@ func (s *Server) inTurn(stream grpc.ServerStream, method grpc.MethodHandler, q q
 	if q == unqueued {
 		return method(s, ctx, stream.RecvMsg, nil)
 	}
-	client := clientOf(ctx)
+	client, arrived := clientOf(ctx), time.Now()
 	turn, err := s.opts.Gateway.AwaitTurn(ctx, client.place)
 	if err != nil {
 		return nil, etcdError(err)
 	}
 	defer turn.End()
+	ctx = withQueued(ctx, time.Since(arrived))
 	return method(s, ctx, func(request any) error {
 		if q == queuedToBegin {
 			defer turn.End()

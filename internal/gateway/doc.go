@@ -28,6 +28,7 @@
 //
 //	gateway.go, limits.go     the Gateway, its options and figures
 //	request.go, deadline.go   the life of a request
+//	timing.go                 where its time goes; slow requests
 //	access.go                 tokens and permissions
 //	read.go, scan.go          reads of keys and of ranges
 //	watch.go                  changes, and reads that wait for one

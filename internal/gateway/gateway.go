@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -19,6 +20,11 @@ type Options struct {
 	Now func() time.Time
 	// Count, if not nil, is called when an operation on keys has ended. It must not block.
 	Count func(Operation)
+	// SlowLog, if not nil, receives the operations on keys that were slow.
+	SlowLog SlowLog
+	// Trace, if not nil, receives every operation on keys that has ended, and returns the id of its
+	// trace, "" if it has none. It must not block or keep the record.
+	Trace func(timing.Parent, *timing.Record) string
 }
 
 // Operation describes an operation on keys that has ended.

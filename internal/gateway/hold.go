@@ -93,6 +93,7 @@ func (r *Request) awaitBodyRoom(more int64, large bool) bool {
 func (r *Request) awaitRoom(budgets bytePair, bytes, held int64) bool {
 	r.g.queued.Add(1)
 	defer r.g.queued.Add(-1)
+	defer r.awaitAdmission()()
 	return budgets.await(r.ctx, bytes, held)
 }
 

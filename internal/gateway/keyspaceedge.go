@@ -58,6 +58,9 @@ func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.Rea
 	} else if leases != nil || len(spans) == 0 {
 		spans = append(spans, whole)
 	}
+	if len(spans) > 0 {
+		r.reach(spans[0].Start)
+	}
 	if err := r.mayRead(spans...); err != nil {
 		return nil, kv.Served{}, err
 	}

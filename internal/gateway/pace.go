@@ -128,6 +128,7 @@ func (r *Request) await(ctx context.Context, bytes int64) error {
 	if p == nil || bytes <= 0 {
 		return nil
 	}
+	defer r.awaitAdmission()()
 	if p.enter(ctx, bytes) == nil {
 		return nil
 	}

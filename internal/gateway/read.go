@@ -15,6 +15,7 @@ func (r *Request) Get(key []byte, opts kv.ReadOptions) (kv.Reading, error) {
 }
 
 func (r *Request) get(ctx context.Context, key []byte, opts kv.ReadOptions) (kv.Reading, error) {
+	r.reach(key)
 	if err := r.may(access.Op{Act: access.Read, Key: key}); err != nil {
 		return kv.Reading{}, err
 	}
@@ -83,6 +84,9 @@ func (r *Request) holdValue(key []byte, opts kv.ReadOptions, reading kv.Reading)
 
 // MultiGet reads all keys or none, and counts their values among the answers in memory.
 func (r *Request) MultiGet(keys [][]byte, opts kv.ReadOptions) ([]kv.Reading, error) {
+	if len(keys) > 0 {
+		r.reach(keys[0])
+	}
 	if !r.g.Open() {
 		ops := r.ops[:0]
 		for _, key := range keys {
@@ -108,6 +112,9 @@ func (r *Request) MultiGet(keys [][]byte, opts kv.ReadOptions) ([]kv.Reading, er
 
 // Cut returns a version at which Scan and MultiGet read the ranges as one state.
 func (r *Request) Cut(spans ...kv.Span) (kv.Version, error) {
+	if len(spans) > 0 {
+		r.reach(spans[0].Start)
+	}
 	if err := r.mayRead(spans...); err != nil {
 		return 0, err
 	}

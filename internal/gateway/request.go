@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/access"
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -17,10 +18,14 @@ type Info struct {
 	Patient bool        // wait for a place instead of being refused
 	Place   *Place      // of its connection; nil = it has none, and only the node's limits apply
 	Started time.Time   // when it arrived
+
+	ID     string        // from timing.NewID
+	Parent timing.Parent // the trace that it belongs to
+	Queued time.Duration // how long it has waited for its turn before Started
 }
 
 // Request is one request from Begin to End. One goroutine uses it. The edge owns its memory and may
-// use that again after End, so a request costs no allocation.
+// use that again after End, so a request allocates little.
 type Request struct {
 	g    *Gateway
 	info Info
@@ -29,6 +34,7 @@ type Request struct {
 	deadline
 	slots
 	held
+	timed
 	who    *access.Credential // nil: not identified
 	ops    []access.Op        // scratch
 	waited bool               // see Operation
@@ -39,13 +45,16 @@ type Request struct {
 // Begin makes r a new request. ctx ends when the client has left. The edge must call End.
 func (g *Gateway) Begin(ctx context.Context, r *Request, info Info) {
 	r.g, r.info, r.life = g, info, ctx
+	r.startTimeline()
 }
 
 // Admit finds a place for the request, and decides by its token whether it may go on. The methods
 // that reach keys decide about those. If the edge has found no token, noToken is the error for the
 // client, should it need one.
 func (r *Request) Admit(token string, noToken error) error {
-	if err := r.enterPatiently(); err != nil {
+	err := r.enterPatiently()
+	r.timeline.Lap(timing.Admission)
+	if err != nil {
 		return err
 	}
 	return r.authorize(token, noToken)
@@ -56,6 +65,7 @@ type Summary struct {
 	Audit  bool      // it belongs in the audit log: it was denied, or it administers
 	Token  *kv.Token // of the caller, nil if there is none
 	Waited bool      // see Operation
+	Slow   bool      // it is in the slow log
 }
 
 // End releases all that the request holds, and counts it. code and outcome are those of the error
@@ -69,12 +79,17 @@ func (r *Request) End(code kv.Code, outcome kv.Outcome) Summary {
 	}
 	r.leave()
 	r.release()
-	if count := r.g.opts.Count; count != nil && r.info.Op != "" {
-		count(Operation{Op: r.info.Op, Code: code, Outcome: outcome, Duration: time.Since(r.info.Started), Waited: r.waited})
+	slow := false
+	if r.info.Op != "" {
+		took := time.Since(r.info.Started)
+		if count := r.g.opts.Count; count != nil {
+			count(Operation{Op: r.info.Op, Code: code, Outcome: outcome, Duration: took, Waited: r.waited})
+		}
+		slow = r.report(code, took+r.info.Started.Sub(r.arrived))
 	}
 	denied := code == kv.CodeUnauthenticated || code == kv.CodeForbidden
 	administers := r.entered && r.info.Need == NeedAdmin && r.info.Changes
-	s := Summary{Audit: denied || administers, Token: r.Token(), Waited: r.waited}
+	s := Summary{Audit: denied || administers, Token: r.Token(), Waited: r.waited, Slow: slow}
 	*r = Request{ops: r.ops}
 	return s
 }

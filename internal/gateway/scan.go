@@ -21,6 +21,7 @@ const (
 // Scan reads one page of at most limit bytes, in the client's turn. The page is shorter while the node
 // or the client holds many answers. It counts among them until DropAnswer or the end of the request.
 func (r *Request) Scan(req kv.ScanRequest, limit int64) (kv.Page, error) {
+	r.reach(req.Start)
 	allowed, err := r.awaitPage(r.ctx, limit)
 	if err != nil {
 		return kv.Page{}, err
@@ -51,7 +52,9 @@ func (r *Request) StreamPage(req kv.ScanRequest, first bool) (kv.Page, error) {
 	if r.g.Draining() {
 		return kv.Page{}, &kv.Error{Code: kv.CodeDraining, Detail: "the node is going out of service; go on at another"}
 	}
+	r.reach(req.Start)
 	if !first {
+		r.Sent()
 		r.Renew()
 	}
 	allowed, err := r.awaitPage(r.ctx, streamPageBytes)

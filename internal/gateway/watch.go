@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -135,7 +136,9 @@ func (r *Request) awaitKey(key []byte, read Read) (reading kv.Reading, err error
 	}
 	defer r.leaveWatch(before)
 	r.waited = true
+	defer r.timeline.Lap(timing.Wait)
 	get := func() error {
+		r.timeline.Lap(timing.Wait)
 		ctx, cancel := context.WithTimeout(r.life, r.timeout)
 		defer cancel()
 		reading, err = r.get(ctx, key, read.Options)
@@ -145,7 +148,7 @@ func (r *Request) awaitKey(key []byte, read Read) (reading kv.Reading, err error
 	defer cancel()
 	req := kv.WatchRequest{Spans: []kv.Span{kv.KeySpan(key)}, KeysOnly: true}
 	begun := false
-	for got, err := range r.watch(ctx, req) {
+	for got, err := range r.watch(timing.Without(ctx), req) {
 		if err != nil {
 			return reading, err
 		}

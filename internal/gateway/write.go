@@ -53,6 +53,7 @@ func (r *Request) id(w *Write) *kvpb.RequestID {
 
 // Txn applies one transaction, and may change it. As in Data, a false condition is not an error.
 func (r *Request) Txn(txn *kvpb.Txn, w Write) (kv.Written, error) {
+	r.reachTxn(txn)
 	if w.Wait > 0 {
 		before := r.slot
 		if r.EnterWatch() != nil {
@@ -117,6 +118,9 @@ func (r *Request) mayRun(txns ...*kvpb.Txn) error {
 // Batch applies independent transactions, each of one operation with conditions on the existence or the
 // version of its key. If one of them is denied, so are all.
 func (r *Request) Batch(txns []*kvpb.Txn, w Write) ([]kv.BatchResult, error) {
+	if len(txns) > 0 {
+		r.reachTxn(txns[0])
+	}
 	if err := r.mayRun(txns...); err != nil {
 		return nil, err
 	}
@@ -128,6 +132,7 @@ func (r *Request) Batch(txns []*kvpb.Txn, w Write) ([]kv.BatchResult, error) {
 
 // DeleteRange deletes a range, and returns how many keys it had, also with an error. It is not atomic.
 func (r *Request) DeleteRange(span kv.Span, w Write) (int, error) {
+	r.reach(span.Start)
 	if err := r.may(access.Op{Act: access.Write, Ranged: true, Key: span.Start, End: span.End}); err != nil {
 		return 0, err
 	}

@@ -8,11 +8,12 @@ import (
 // newGateway returns the node's gateway. The servers of all protocols share it, and so its limits.
 func (p *process) newGateway(tokens gateway.Access) *gateway.Gateway {
 	return gateway.New(gateway.Options{
-		Data:   p.node.Router(),
-		Access: tokens,
-		Level:  p.node.Level,
-		Limits: p.config.Clients.limits(),
-		Load:   p.node.load,
+		Data:    p.node.Router(),
+		Access:  tokens,
+		Level:   p.node.Level,
+		Limits:  p.config.Clients.limits(),
+		Load:    p.node.load,
+		SlowLog: p.node.slowLog,
 		Count: func(o gateway.Operation) {
 			p.meter.Operation(metrics.Operation(o))
 			p.node.load.recorder.Observe(o.Op, o.Code, o.Duration, o.Waited)

@@ -1,7 +1,10 @@
 package server
 
 import (
+	"time"
+
 	"github.com/quorate-db/quorate/internal/auth"
+	"github.com/quorate-db/quorate/internal/slowlog"
 	"github.com/quorate-db/quorate/internal/survey"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -11,6 +14,7 @@ type surveys struct {
 	survey    *survey.Survey
 	auditLogs *auth.AuditLogs
 	load      *clusterLoad
+	slowLog   *slowlog.Log
 }
 
 // openSurveys registers the questions that the node answers. The mesh has not started yet.
@@ -18,7 +22,11 @@ func (n *Node) openSurveys() {
 	n.survey = survey.New(n.mesh, n.memberNames)
 	n.auditLogs = auth.NewAuditLogs(n.survey)
 	n.load = newClusterLoad(n)
+	n.slowLog = slowlog.New(n.survey, func() time.Duration { return n.machine.State().SlowThreshold() }, n.log)
 }
+
+// SlowLog returns the node's slow requests, for its gateway.
+func (s *surveys) SlowLog() *slowlog.Log { return s.slowLog }
 
 // memberNames returns the ids and names of the nodes that this node knows. It does not need the meta
 // leader.

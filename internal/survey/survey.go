@@ -46,6 +46,9 @@ func New(mesh peer.Mesh, nodes func() []kv.NodeInfo) *Survey {
 	return s
 }
 
+// Nodes returns the ids and names of the nodes that are asked.
+func (s *Survey) Nodes() []kv.NodeInfo { return s.nodes() }
+
 // Close cancels the answers that are being prepared, and waits for them.
 func (s *Survey) Close() {
 	s.mu.Lock()

@@ -3063,8 +3063,11 @@ type ReadResponse struct {
 	Count           int64    `protobuf:"varint,27,opt,name=count,proto3" json:"count,omitempty"`
 	Leases          []*Lease `protobuf:"bytes,28,rep,name=leases,proto3" json:"leases,omitempty"`
 	ThroughRevision int64    `protobuf:"varint,29,opt,name=through_revision,json=throughRevision,proto3" json:"through_revision,omitempty"` // with tail, in a keyspace: through, as a revision
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// About how many deleted keys and old versions a scan or a count has stepped over, if they were many.
+	// It is not sent to other nodes.
+	Skipped       int64 `protobuf:"varint,40,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
@@ -3261,6 +3264,13 @@ func (x *ReadResponse) GetLeases() []*Lease {
 func (x *ReadResponse) GetThroughRevision() int64 {
 	if x != nil {
 		return x.ThroughRevision
+	}
+	return 0
+}
+
+func (x *ReadResponse) GetSkipped() int64 {
+	if x != nil {
+		return x.Skipped
 	}
 	return 0
 }
@@ -4108,7 +4118,7 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12\x1c\n" +
 	"\tdelimiter\x18\a \x01(\fR\tdelimiter\x12\x1d\n" +
 	"\n" +
-	"prefix_len\x18\b \x01(\rR\tprefixLen\"\xe8\x06\n" +
+	"prefix_len\x18\b \x01(\rR\tprefixLen\"\x82\a\n" +
 	"\fReadResponse\x12*\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x12.quorate.kv.StatusR\x06status\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12)\n" +
@@ -4136,7 +4146,8 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\x02at\x18\x1a \x01(\x06R\x02at\x12\x14\n" +
 	"\x05count\x18\x1b \x01(\x03R\x05count\x12)\n" +
 	"\x06leases\x18\x1c \x03(\v2\x11.quorate.kv.LeaseR\x06leases\x12)\n" +
-	"\x10through_revision\x18\x1d \x01(\x03R\x0fthroughRevision\"G\n" +
+	"\x10through_revision\x18\x1d \x01(\x03R\x0fthroughRevision\x12\x18\n" +
+	"\askipped\x18( \x01(\x03R\askipped\"G\n" +
 	"\tGetResult\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12$\n" +
 	"\x04item\x18\x02 \x01(\v2\x10.quorate.kv.ItemR\x04item\"v\n" +

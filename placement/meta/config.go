@@ -26,12 +26,17 @@ func ConfigToProto(c kv.ClusterConfig) *metapb.ClusterConfig {
 	if c.GrowBytes != growBytesAbsent {
 		grow = &c.GrowBytes
 	}
+	var slow *int64 // the default is not stored, so that clusters before kv.Level4 can have it
+	if c.SlowThreshold != slowThresholdDefault {
+		slow = proto.Int64(int64(c.SlowThreshold))
+	}
 	return &metapb.ClusterConfig{
 		Revision: c.Revision, ReplicationFactor: uint32(c.ReplicationFactor), DeadGraceMs: time.Duration(c.DeadGrace).Milliseconds(),
 		HistoryMs: time.Duration(c.History).Milliseconds(), BackupEveryMs: time.Duration(c.BackupEvery).Milliseconds(),
 		SplitBytes: c.SplitBytes, SplitLoad: c.SplitLoad, MergeBytes: c.MergeBytes, AutoBalance: c.AutoBalance,
 		LeaderZone: c.LeaderZone, SnapshotRate: c.SnapshotRate, GrowBytes: grow,
 		MovesPerNode: uint32(c.MovesPerNode), MovesPerCluster: uint32(c.MovesPerCluster), AutoFinalize: c.AutoFinalize,
+		SlowThresholdNs: slow,
 	}
 }
 
@@ -49,8 +54,21 @@ func ConfigFromProto(c *metapb.ClusterConfig) kv.ClusterConfig {
 		SplitBytes:  c.GetSplitBytes(), SplitLoad: c.GetSplitLoad(), MergeBytes: c.GetMergeBytes(), AutoBalance: c.GetAutoBalance(),
 		LeaderZone: c.GetLeaderZone(), SnapshotRate: c.GetSnapshotRate(), GrowBytes: grow,
 		MovesPerNode: int(c.GetMovesPerNode()), MovesPerCluster: int(c.GetMovesPerCluster()), AutoFinalize: c.GetAutoFinalize(),
+		SlowThreshold: slowThresholdOf(c),
 	}
 }
+
+var slowThresholdDefault = kv.DefaultClusterConfig().SlowThreshold
+
+func slowThresholdOf(c *metapb.ClusterConfig) kv.Duration {
+	if c == nil || c.SlowThresholdNs == nil {
+		return slowThresholdDefault
+	}
+	return kv.Duration(*c.SlowThresholdNs)
+}
+
+// SlowThreshold returns the setting slow_threshold. Unlike Config, it is cheap enough for every request.
+func (s *State) SlowThreshold() time.Duration { return time.Duration(slowThresholdOf(s.config)) }
 
 // durationOf returns a stored duration. One above the limit stays invalid and does not overflow.
 func durationOf(ms int64, limit time.Duration) kv.Duration {

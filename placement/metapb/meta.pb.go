@@ -1225,8 +1225,9 @@ type ClusterConfig struct {
 	MovesPerCluster   uint32                 `protobuf:"varint,11,opt,name=moves_per_cluster,json=movesPerCluster,proto3" json:"moves_per_cluster,omitempty"`
 	HistoryMs         int64                  `protobuf:"varint,12,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
 	BackupEveryMs     int64                  `protobuf:"varint,13,opt,name=backup_every_ms,json=backupEveryMs,proto3" json:"backup_every_ms,omitempty"`
-	AutoFinalize      bool                   `protobuf:"varint,14,opt,name=auto_finalize,json=autoFinalize,proto3" json:"auto_finalize,omitempty"` // from level 3 on
-	GrowBytes         *int64                 `protobuf:"varint,15,opt,name=grow_bytes,json=growBytes,proto3,oneof" json:"grow_bytes,omitempty"`    // from level 4 on; absent = 16 GiB
+	AutoFinalize      bool                   `protobuf:"varint,14,opt,name=auto_finalize,json=autoFinalize,proto3" json:"auto_finalize,omitempty"`                  // from level 3 on
+	GrowBytes         *int64                 `protobuf:"varint,15,opt,name=grow_bytes,json=growBytes,proto3,oneof" json:"grow_bytes,omitempty"`                     // from level 4 on; absent = 16 GiB
+	SlowThresholdNs   *int64                 `protobuf:"varint,16,opt,name=slow_threshold_ns,json=slowThresholdNs,proto3,oneof" json:"slow_threshold_ns,omitempty"` // from level 4 on; absent = the default
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1362,6 +1363,13 @@ func (x *ClusterConfig) GetAutoFinalize() bool {
 func (x *ClusterConfig) GetGrowBytes() int64 {
 	if x != nil && x.GrowBytes != nil {
 		return *x.GrowBytes
+	}
+	return 0
+}
+
+func (x *ClusterConfig) GetSlowThresholdNs() int64 {
+	if x != nil && x.SlowThresholdNs != nil {
+		return *x.SlowThresholdNs
 	}
 	return 0
 }
@@ -6283,7 +6291,7 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\x12replication_factor\x18\x01 \x01(\rR\x11replicationFactor\x12%\n" +
 	"\x0eexpected_nodes\x18\x02 \x01(\rR\rexpectedNodes\x12!\n" +
 	"\fsplit_points\x18\x03 \x03(\fR\vsplitPoints\x128\n" +
-	"\x06config\x18\x04 \x01(\v2 .quorate.placement.ClusterConfigR\x06config\"\xb9\x04\n" +
+	"\x06config\x18\x04 \x01(\v2 .quorate.placement.ClusterConfigR\x06config\"\x80\x05\n" +
 	"\rClusterConfig\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12-\n" +
 	"\x12replication_factor\x18\x02 \x01(\rR\x11replicationFactor\x12\"\n" +
@@ -6306,8 +6314,10 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\x0fbackup_every_ms\x18\r \x01(\x03R\rbackupEveryMs\x12#\n" +
 	"\rauto_finalize\x18\x0e \x01(\bR\fautoFinalize\x12\"\n" +
 	"\n" +
-	"grow_bytes\x18\x0f \x01(\x03H\x00R\tgrowBytes\x88\x01\x01B\r\n" +
-	"\v_grow_bytes\"\x88\x03\n" +
+	"grow_bytes\x18\x0f \x01(\x03H\x00R\tgrowBytes\x88\x01\x01\x12/\n" +
+	"\x11slow_threshold_ns\x18\x10 \x01(\x03H\x01R\x0fslowThresholdNs\x88\x01\x01B\r\n" +
+	"\v_grow_bytesB\x14\n" +
+	"\x12_slow_threshold_ns\"\x88\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +

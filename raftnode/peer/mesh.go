@@ -50,6 +50,7 @@ const (
 	// internal/server
 	MethodAudit    Method = 96  // the newest entries of the audit log
 	MethodDiskFull Method = 98  // the sender's disk is full
+	MethodSlow     Method = 103 // the node's slow requests
 	MethodEtcdURL  Method = 110 // where the node serves a keyspace to etcd's clients; from level 3 on
 )
 

@@ -9,6 +9,9 @@
 //
 // Both messages mark a forwarded request: the receiver answers from its own replicas and never
 // forwards it again.
+//
+// With timed, the answer begins with field 2047, of the type bytes: where the request's time went on the
+// receiver, as timing.Phases.Append encodes it.
 
 package routerpb
 
@@ -36,6 +39,7 @@ type ForwardRead struct {
 	Linearizable   bool                   `protobuf:"varint,3,opt,name=linearizable,proto3" json:"linearizable,omitempty"`                             // only the leader, after a read index
 	MaxStalenessUs uint64                 `protobuf:"varint,4,opt,name=max_staleness_us,json=maxStalenessUs,proto3" json:"max_staleness_us,omitempty"` // not linearizable: bound of the last contact with the leader; 0 = any
 	Request        *kvpb.ReadRequest      `protobuf:"bytes,5,opt,name=request,proto3" json:"request,omitempty"`
+	Timed          bool                   `protobuf:"varint,15,opt,name=timed,proto3" json:"timed,omitempty"` // from level 4 on
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -105,6 +109,13 @@ func (x *ForwardRead) GetRequest() *kvpb.ReadRequest {
 	return nil
 }
 
+func (x *ForwardRead) GetTimed() bool {
+	if x != nil {
+		return x.Timed
+	}
+	return false
+}
+
 // ForwardPropose is answered with an encoded quorate.kv.Result.
 type ForwardPropose struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -116,6 +127,7 @@ type ForwardPropose struct {
 	After *uint64 `protobuf:"fixed64,5,opt,name=after,proto3,oneof" json:"after,omitempty"`
 	// The kv.EntryFormat that the command needs, from 3 on. 0 = 2 if after is present, otherwise 1.
 	Format        uint32 `protobuf:"varint,6,opt,name=format,proto3" json:"format,omitempty"`
+	Timed         bool   `protobuf:"varint,15,opt,name=timed,proto3" json:"timed,omitempty"` // from level 4 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -190,6 +202,13 @@ func (x *ForwardPropose) GetFormat() uint32 {
 		return x.Format
 	}
 	return 0
+}
+
+func (x *ForwardPropose) GetTimed() bool {
+	if x != nil {
+		return x.Timed
+	}
+	return false
 }
 
 // ForwardTail asks a shard's leader for changes. It is answered with an encoded
@@ -376,14 +395,15 @@ var File_router_routerpb_router_proto protoreflect.FileDescriptor
 
 const file_router_routerpb_router_proto_rawDesc = "" +
 	"\n" +
-	"\x1crouter/routerpb/router.proto\x12\x0equorate.router\x1a\x10kv/kvpb/kv.proto\"\xc3\x01\n" +
+	"\x1crouter/routerpb/router.proto\x12\x0equorate.router\x1a\x10kv/kvpb/kv.proto\"\xd9\x01\n" +
 	"\vForwardRead\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
 	"\n" +
 	"timeout_us\x18\x02 \x01(\x04R\ttimeoutUs\x12\"\n" +
 	"\flinearizable\x18\x03 \x01(\bR\flinearizable\x12(\n" +
 	"\x10max_staleness_us\x18\x04 \x01(\x04R\x0emaxStalenessUs\x121\n" +
-	"\arequest\x18\x05 \x01(\v2\x17.quorate.kv.ReadRequestR\arequest\"\xb8\x01\n" +
+	"\arequest\x18\x05 \x01(\v2\x17.quorate.kv.ReadRequestR\arequest\x12\x14\n" +
+	"\x05timed\x18\x0f \x01(\bR\x05timed\"\xce\x01\n" +
 	"\x0eForwardPropose\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
 	"\n" +
@@ -391,7 +411,8 @@ const file_router_routerpb_router_proto_rawDesc = "" +
 	"\bversions\x18\x03 \x01(\rR\bversions\x12\x18\n" +
 	"\acommand\x18\x04 \x01(\fR\acommand\x12\x19\n" +
 	"\x05after\x18\x05 \x01(\x06H\x00R\x05after\x88\x01\x01\x12\x16\n" +
-	"\x06format\x18\x06 \x01(\rR\x06formatB\b\n" +
+	"\x06format\x18\x06 \x01(\rR\x06format\x12\x14\n" +
+	"\x05timed\x18\x0f \x01(\bR\x05timedB\b\n" +
 	"\x06_after\"\x95\x01\n" +
 	"\vForwardTail\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x17\n" +

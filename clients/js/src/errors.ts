@@ -10,8 +10,14 @@ export interface Problem {
   status?: number;
   version?: string;
   failed_guard?: number;
+  request_id?: string | undefined;
   retryAfter?: number;
   cause?: unknown;
+}
+
+/** Returns the text of an error. It names the request if the cause lies in the cluster. */
+function messageOf({ code, detail = "", status = 0, request_id: id }: Problem): string {
+  return `${code}: ${detail}${id !== undefined && (status >= 500 || status === 429) ? ` [request ${id}]` : ""}`;
 }
 
 /** A call failed. Wrong arguments are a TypeError instead. */
@@ -26,15 +32,18 @@ export class QuorateError extends Error {
   readonly status: number;
   /** How many milliseconds the node has asked the client to wait. */
   readonly retryAfter: number;
+  /** The request's id, as in the node's log and `quorate slow`; undefined if no response came. */
+  readonly requestId: string | undefined;
 
   /** @internal */
   constructor(problem: Problem) {
-    super(`${problem.code}: ${problem.detail ?? ""}`, "cause" in problem ? { cause: problem.cause } : {});
+    super(messageOf(problem), "cause" in problem ? { cause: problem.cause } : {});
     this.code = problem.code;
     this.outcome = problem.outcome ?? "not-applied";
     this.retryable = problem.retryable ?? false;
     this.status = problem.status ?? 0;
     this.retryAfter = problem.retryAfter ?? 0;
+    this.requestId = problem.request_id;
   }
 }
 

@@ -120,7 +120,9 @@ export class Session {
 function inDoubt({ signal, headers }: Request, last: QuorateError | undefined): OutcomeUnknown {
   const error = (signal?.aborted ? unanswered(true, { detail: "the call was aborted after the write was sent", cause: signal.reason })
     : last instanceof OutcomeUnknown ? last
-      : unanswered(true, { detail: `an earlier attempt may have been applied; the last: ${last?.message}`, cause: last })) as OutcomeUnknown;
+      : unanswered(true, {
+        detail: `an earlier attempt may have been applied; the last: ${last?.message}`, cause: last, request_id: last?.requestId,
+      })) as OutcomeUnknown;
   error.idempotencyKey = headers?.["Idempotency-Key"] as string | undefined;
   return error;
 }
