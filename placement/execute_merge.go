@@ -11,7 +11,6 @@ import (
 	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
 )
@@ -78,9 +77,6 @@ func (l *loop) abandonIfSilent(ctx context.Context, m *metapb.Merge, err error) 
 // awaitFrozen returns when every replica of the right shard has answered and, once the merge is past the
 // freeze, has applied that (protocols.md rule 12: merges freeze before they absorb).
 func (l *loop) awaitFrozen(ctx context.Context, m *metapb.Merge, right *kvpb.ShardDescriptor) error {
-	if planted.On(planted.AbsorbUnfrozen) {
-		return nil
-	}
 	group, ctx := errgroup.WithContext(ctx)
 	for _, r := range right.GetReplicas() {
 		group.Go(func() error { return l.awaitFrozenOn(ctx, kv.NodeID(r.Node), m) })

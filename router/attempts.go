@@ -9,7 +9,6 @@ import (
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // quickMax is how many retries of a request may follow without a pause, because the previous
@@ -73,9 +72,6 @@ func (a *attempts) choose(d *kvpb.ShardDescriptor, shard kv.ShardID) kv.NodeID {
 		return a.hint
 	}
 	local := a.r.localLeader(shard)
-	if planted.On(planted.LocalReads) && a.op == OpRead && a.tries == 0 && local != 0 {
-		return a.r.self
-	}
 	if local == a.r.self {
 		return local
 	}
@@ -214,7 +210,7 @@ func (a *attempts) note(cause error) *kv.Error {
 	switch {
 	case a.op == OpRead:
 		a.doubt = silent
-	case !certain(e) && !planted.On(planted.UnknownAsNotApplied):
+	case !certain(e):
 		a.doubt, a.doubtful = true, max(a.doubtful, a.generation)
 	}
 	if e.Code == kv.CodeNotLeader {

@@ -9,12 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // errAnew reports that an attempt at a transaction over several shards has ended, and that
@@ -70,10 +67,6 @@ func (x *crossTxn) run(ctx context.Context) (kv.Written, error) {
 		}
 		if h := x.r.hooks.Conflict; h != nil {
 			h()
-		}
-		if planted.On(planted.RetryWithoutFence) {
-			x.txn = proto.CloneOf(x.txn)
-			x.txn.Guards = slices.DeleteFunc(x.txn.Guards, func(g *kvpb.Guard) bool { return g.Fence })
 		}
 		err = x.r.sleep(ctx, x.r.timing.BackoffMin)
 		if t.Rebook(&before, timing.Lock); err != nil {

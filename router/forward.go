@@ -10,7 +10,6 @@ import (
 	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/router/routerpb"
 )
 
@@ -171,7 +170,7 @@ func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (
 // is no replica, the error says so: the shard may have moved away or been absorbed.
 func (r *Router) leadsHere(shard kv.ShardID, outcome kv.Outcome) error {
 	leader, known := r.local.Leader(shard)
-	if known && (leader == r.self || planted.On(planted.LocalReads) && outcome == kv.OutcomeNone) {
+	if known && leader == r.self {
 		return nil
 	}
 	if !known {

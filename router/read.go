@@ -11,7 +11,6 @@ import (
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/router/routerpb"
 )
 
@@ -111,9 +110,6 @@ func (r *Router) readLatest(ctx context.Context, a *attempts, d *kvpb.ShardDescr
 
 // readHere reads from this node's replica after a read index.
 func (r *Router) readHere(ctx context.Context, shard kv.ShardID, req *kvpb.ReadRequest) (*kvpb.ReadResponse, error) {
-	if planted.On(planted.LocalReads) {
-		return r.readReplica(ctx, shard, req)
-	}
 	if err := r.local.ReadIndex(ctx, shard); err != nil {
 		return nil, err
 	}

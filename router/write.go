@@ -11,7 +11,6 @@ import (
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // Txn applies one transaction exactly once within the window of request ids. With a nil id the router makes one, so that its own retries are safe. A false
@@ -147,9 +146,6 @@ func (r *Router) write(ctx context.Context, a *attempts, c *command) (*kvpb.Resu
 			}
 			if err := a.again(ctx, err); err != nil {
 				return nil, served, err
-			}
-			if planted.On(planted.NewIDPerAttempt) && c.id.minted {
-				c.setID(r.mint())
 			}
 		case result.Status == kvpb.Status_STATUS_OK:
 			return result, served, nil

@@ -1,20 +1,22 @@
 #!/usr/bin/env bash
 # sim.sh [ARGUMENT…]: runs the simulator's tests on a runtime that replays, with the arguments of go test.
 # sim.sh --replay TEST SEED: repeats one run, and keeps its trace.
-# The tag planted only compiles the faults in. Each is off unless QUORATE_PLANTED names it.
+# The tag planted and the overlay only compile the faults in. Each is off unless QUORATE_PLANTED names it.
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 
 overlay=tmp/replay/overlay
-flags=(-count=1 -vet=off -tags "$tags,planted")
+flags=(-count=1 -vet=off -tags "$tags,planted" -overlay "$overlay/overlay.json")
 code=0
-go build -o "$overlay/replay" ./internal/testing/replay
+rm -f "$overlay/overlay.json"
+go build -o "$overlay/" ./internal/testing/replay ./internal/testing/plant
 "$overlay/replay" "$overlay" || code=$?
 case $code in
-0) flags+=(-overlay "$overlay/overlay.json") ;;
+0) ;;
 3) echo "SKIP replay: the runs use Go's own scheduler, so a seed does not repeat them exactly" ;;
 *) exit "$code" ;;
 esac
+"$overlay/plant" "$overlay"
 
 [ "${1-}" = --replay ] || exec go test "${flags[@]}" ./internal/testing/sim "$@"
 

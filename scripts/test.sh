@@ -85,7 +85,8 @@ step_sim() {
 # The tests must find faults that are planted in the code: a test that cannot fail proves nothing.
 step_planted() {
   ./scripts/sim.sh -timeout 40m -run '^TestPlanted'
-  go_test -count=1 -timeout 20m -tags "$tags,planted" -run TestPlanted ./raftnode ./store
+  rm -rf tmp/planted && go run ./internal/testing/plant tmp/planted
+  go_test -count=1 -timeout 20m -tags "$tags,planted" -overlay tmp/planted/overlay.json -run TestPlanted ./raftnode ./store
 }
 
 step_fuzz() { ./scripts/fuzz.sh 3s; }

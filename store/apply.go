@@ -10,7 +10,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
@@ -160,9 +159,7 @@ func (r *Replica) applyOnce(run applyRun, right *Replica) (events []ShapeEvent, 
 	}
 	key := stateKey(r.shard)
 	a.vbuf = sealedState(a.vbuf, key, &a.st)
-	if !planted.On(planted.AppliedApart) || a.st.applied.Index%16 == 0 {
-		a.batch.Set(key, a.vbuf)
-	}
+	a.batch.Set(key, a.vbuf)
 	st := a.st
 	if err = r.publish(a.batch, &st); err == nil {
 		a.rememberHeads()
@@ -237,9 +234,6 @@ func (a *applier) begin(db *DB, st *state, indexed bool) error {
 // rememberHeads passes on what a batch that is published has made of the keys.
 func (a *applier) rememberHeads() {
 	for _, h := range a.heads {
-		if planted.On(planted.HeadsNotUpdated) && a.cache.get(h.place, &head{}) {
-			continue
-		}
 		a.cache.put(h.place, &h.head)
 	}
 }
@@ -307,7 +301,7 @@ func (a *applier) entry(e *kv.Entry, commands []decodedCommand) (kv.EntryResult,
 		return kv.EntryResult{}, nil
 	}
 	last, ok := lastVersion(e)
-	stale := e.Stamp.Version <= st.applied.LastVersion && !planted.On(planted.VersionsByClock)
+	stale := e.Stamp.Version <= st.applied.LastVersion
 	if !ok || stale || last > st.applied.Ceiling {
 		return kv.EntryResult{Rejected: true}, nil
 	}
@@ -375,7 +369,7 @@ func (a *applier) command(c decodedCommand, version kv.Version) ([]byte, error) 
 		res, err := a.changeShape(c.cmd, version)
 		return encodeOr(res, err)
 	}
-	if a.st.frozen.index != 0 && !planted.On(planted.FrozenAnswers) {
+	if a.st.frozen.index != 0 {
 		return encodeResult(&kvpb.Result{Status: kvpb.Status_STATUS_FROZEN, Detail: frozenDetail})
 	}
 	if c.cmd.Kind == kvpb.CommandKind_COMMAND_SWEEP {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // This file applies the commands of transactions over several shards:
@@ -74,7 +73,7 @@ func (a *applier) lock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 		if !a.st.owns(k.Key) || !a.st.ownsEnd(k.EndKey) {
 			return a.wrongShard(), nil
 		}
-		if no := errSeveralShards; a.st.isKeyspace() && (k.Write || k.All) && !planted.On(planted.KeyspaceWrittenAcross) {
+		if no := errSeveralShards; a.st.isKeyspace() && (k.Write || k.All) {
 			return &kvpb.Result{Status: no.status, Reason: no.reason, Detail: no.detail}, nil
 		}
 		if lock, err := a.lockIn(k.Key, endOf(k), at.Id); lock != nil || err != nil {
@@ -221,15 +220,12 @@ func (a *applier) decideOnce(c *kvpb.Command, v kv.Version, kept bool) ([]byte, 
 	id := c.Attempt.Id
 	result, found, _, err := a.lookUpRequest(id)
 	// The request comes first: another attempt may have committed it.
-	if c.Request != nil && !(found && planted.On(planted.AttemptBeforeRequest)) {
+	if c.Request != nil {
 		if encoded, done, err := a.remembered(c.Request); done || err != nil {
 			return encoded, err
 		}
 	}
-	ask, old := len(c.Txns) == 0, id.IssuedMs < a.st.floors.requestFloor && !planted.On(planted.OldAttemptCommits)
-	if planted.On(planted.EndedAttemptCommits) && !ask || planted.On(planted.QuestionForgetsAnswer) && ask {
-		found, kept = false, false
-	}
+	ask, old := len(c.Txns) == 0, id.IssuedMs < a.st.floors.requestFloor
 	switch {
 	case err != nil:
 		return nil, err
@@ -309,7 +305,7 @@ func (a *applier) mayCommit(txn *kvpb.Txn, at *kvpb.Attempt, v kv.Version) (*kvp
 		if err != nil {
 			return nil, err
 		}
-		if lock != nil && !planted.On(planted.DecisionIgnoresLocks) {
+		if lock != nil {
 			return lockedResult(lock), nil
 		}
 	}
@@ -381,7 +377,7 @@ func (a *applier) unlock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 		if err != nil {
 			return nil, err
 		}
-		if lock == nil || !sameAttempt(lock.Id, at.Id) || lock.Keys[0].Lock != k.Lock && !planted.On(planted.DecisionsNameAttempts) {
+		if lock == nil || !sameAttempt(lock.Id, at.Id) || lock.Keys[0].Lock != k.Lock {
 			continue
 		}
 		if k.Write {

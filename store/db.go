@@ -12,7 +12,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
@@ -270,7 +269,7 @@ func (db *DB) createLocked(shard kv.ShardID, from origin) (*state, error) {
 		return nil, err
 	}
 	st.firstLevel = from.firstLevel
-	if len(config) > 0 && !planted.On(planted.InitialFromZero) {
+	if len(config) > 0 {
 		st.applied.Index, st.applied.Term, st.applied.ConfigIndex = kv.ChildStartIndex, kv.ChildStartTerm, kv.ChildStartIndex
 		st.applied.Config = bytes.Clone(config)
 	}

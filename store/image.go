@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
@@ -104,9 +103,6 @@ func writeImage(f *frameWriter, src iterSource, st *state) error {
 		return err
 	}
 	err := walk(src, &st.layout, func(local, value []byte) error {
-		if plantedOmission(local, value) {
-			return nil
-		}
 		records++
 		block = binary.AppendUvarint(block, uint64(len(local)))
 		block = append(block, local...)
@@ -128,19 +124,6 @@ func writeImage(f *frameWriter, src iterSource, st *state) error {
 		return err
 	}
 	return f.w.Flush()
-}
-
-// plantedOmission chooses what a planted fault leaves out of images.
-func plantedOmission(local, value []byte) bool {
-	switch {
-	case planted.On(planted.ImageWithoutRequests):
-		return local[0] == tableByIssued || local[0] == tableRequests
-	case planted.On(planted.ImageWithoutTombstones) && local[0] == tableData:
-		rec, err := decodeRecord(value[checksumBytes:])
-		return err == nil && rec.tombstone
-	default:
-		return false
-	}
 }
 
 func (im *image) Close() error {

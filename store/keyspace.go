@@ -8,7 +8,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // This file has the state of a keyspace and its stages. docs/internals/keyspaces.md has the invariants
@@ -101,9 +100,6 @@ func (a *applier) changeKeyspace(ch *kvpb.ShapeChange, v kv.Version) (*kvpb.Resu
 		a.makeRevision(1, v)
 	case next.Stage == kvpb.KeyspaceStage_STAGE_OPEN && !st.isOpen(): // K6
 		floor := kv.RevisionFloor(st.applied.NowMs)
-		if planted.On(planted.RevisionsFollowOn) {
-			floor = 0
-		}
 		a.makeRevision(max(st.ks.revision+1, floor), v)
 		st.ks.compacted = st.ks.revision
 		if err := a.renewAll(); err != nil {

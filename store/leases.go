@@ -9,7 +9,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
@@ -123,7 +122,7 @@ func (r *Replica) dueLeases(v view, nowMs, sinceMs int64) (due []*kvpb.Lease, er
 	err = eachRow(sameView{v.it}, v.state, tableLeases, nil, nil, func(key, content []byte) (bool, error) {
 		l, _, err := decodeLease(key, content)
 		scan.firstMs = min(scan.firstMs, l.DeadlineMs)
-		if l.DeadlineMs <= nowMs && (nowMs-sinceMs >= kv.LeaseSpared(l.TtlMs).Milliseconds() || planted.On(planted.LeasesNotSpared)) {
+		if l.DeadlineMs <= nowMs && nowMs-sinceMs >= kv.LeaseSpared(l.TtlMs).Milliseconds() {
 			due = append(due, l)
 		}
 		return len(due) < kv.OpsMax || v.locked != 0, err
@@ -301,9 +300,7 @@ func (a *applier) leaseOp(op *kvpb.Op, out *kvpb.OpResult) error {
 		if t.now.revisions().lease != l.Id {
 			return errChecksum // the index and the record do not agree
 		}
-		if !planted.On(planted.RevokeLeavesKeys) {
-			t.remove()
-		}
+		t.remove()
 	}
 	l.revoked, out.Found, out.Deleted = true, true, uint32(len(keys))
 	return nil

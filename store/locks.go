@@ -10,7 +10,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
@@ -169,7 +168,7 @@ func refuseLocked(resp *kvpb.ReadResponse, lock *kvpb.Attempt) {
 
 // lockedGets refuses single keys that a transaction may still write.
 func (v view) lockedGets(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadResponse) error {
-	if v.locked == 0 || req.ThroughLocks || planted.On(planted.ReadThroughLocks) {
+	if v.locked == 0 || req.ThroughLocks {
 		return nil
 	}
 	for _, key := range req.Gets {
@@ -183,7 +182,7 @@ func (v view) lockedGets(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadRe
 
 // lockedScan refuses the page of a scan if a transaction may still write into what it covers.
 func (v view) lockedScan(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadResponse) error {
-	if v.locked == 0 || req.ThroughLocks || planted.On(planted.ReadThroughLocks) {
+	if v.locked == 0 || req.ThroughLocks {
 		return nil
 	}
 	start, end := req.Scan.Start, req.Scan.End

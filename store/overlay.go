@@ -6,7 +6,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // head is the newest state of a key. The zero head is an absent key; a
@@ -112,9 +111,6 @@ func (a *applier) head(key []byte) (*head, error) {
 		return &h.head, nil
 	}
 	space := a.st.spaceOf(key)
-	if planted.On(planted.HeadsOfAllSpaces) {
-		space = 0
-	}
 	a.kbuf = dataKey(a.kbuf[:0], space, key, 0)
 	h := &keptHead{place: a.cache.place(a.kbuf)}
 	if !a.cache.get(h.place, &h.head) {

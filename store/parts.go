@@ -5,7 +5,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // A request of independent transactions reaches shards in parts, one for each shard that owns
@@ -74,9 +73,6 @@ func (a *applier) part(c *kvpb.Command, version kv.Version) ([]byte, error) {
 // the others. A refusal means that the id belongs to another request.
 func (a *applier) rememberedResults(c *kvpb.Command, results []*kvpb.TxnResult) (missing int, refusal *kvpb.Result, err error) {
 	missing = len(results)
-	if planted.On(planted.NoDeduplication) {
-		return missing, nil, nil
-	}
 	if a.known.excludes(idOf(partOf(c.Request, 0))) {
 		return missing, nil, nil
 	}

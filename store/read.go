@@ -8,7 +8,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // Read answers gets, a scan, a tail and a digest from one consistent view (S4). It
@@ -135,7 +134,7 @@ const frozenDetail = "the shard is about to be merged with its left neighbour"
 // refuse sets the status of a request that cannot be answered, and reports whether it did.
 func (v view) refuse(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadResponse) bool {
 	switch {
-	case v.frozen.index != 0 && !planted.On(planted.FrozenAnswers) && (len(req.Gets) > 0 || req.Scan != nil || req.Tail != nil):
+	case v.frozen.index != 0 && (len(req.Gets) > 0 || req.Scan != nil || req.Tail != nil):
 		resp.Status = kvpb.Status_STATUS_FROZEN
 		resp.Detail = frozenDetail
 	case kv.Version(req.MinVersion) > v.settled():

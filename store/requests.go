@@ -9,7 +9,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
@@ -100,9 +99,6 @@ func idOf(r *kvpb.RequestID) (id requestID) {
 // remembered answers a command whose request id decides it: one that was applied
 // before, or may have been (protocols.md rule 11: request ids are remembered). Else it is not done.
 func (a *applier) remembered(r *kvpb.RequestID) (encoded []byte, done bool, err error) {
-	if planted.On(planted.NoDeduplication) {
-		return nil, false, nil
-	}
 	result, found, used, err := a.lookUpRequest(r)
 	switch {
 	case err != nil:

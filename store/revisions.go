@@ -5,7 +5,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // revised is what a record of a keyspace has beside the rest. It is zero elsewhere.
@@ -46,7 +45,7 @@ func (a *applier) makeRevision(revision int64, v kv.Version) {
 
 // revise counts the changes of a transaction in a keyspace, before they are written (K2).
 func (a *applier) revise(v kv.Version) {
-	changed := planted.On(planted.RevisionForNothing)
+	changed := false
 	for _, t := range a.txn.list {
 		if t.revises() {
 			changed = true
@@ -118,9 +117,6 @@ func roundHorizon(src iterSource, s *state, horizon kv.Version, limit int) (roun
 			out.rows = append(out.rows, s.row(tableRevisions, out.revision))
 		}
 		out.horizon, out.revision = kv.Version(version)-1, numberOf(key, 0)
-		if planted.On(planted.HorizonNotRounded) {
-			out.horizon = horizon
-		}
 		return len(out.rows) < limit, nil
 	})
 	return out, err

@@ -10,7 +10,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/store/engine"
 )
 
@@ -179,7 +178,7 @@ func (a *applier) changeShape(c *kvpb.Command, v kv.Version) (*kvpb.Result, erro
 	ch := c.Shape
 	switch c.Kind {
 	case kvpb.CommandKind_COMMAND_SPLIT_PREPARE, kvpb.CommandKind_COMMAND_FREEZE:
-		if a.st.isKeyspace() && !planted.On(planted.KeyspaceSplits) { // K1. A SPLIT or an ABSORB that was begun earlier has an older generation
+		if a.st.isKeyspace() { // K1. A SPLIT or an ABSORB that was begun earlier has an older generation
 			return conflict("a keyspace neither splits nor merges"), nil
 		}
 	}
@@ -311,9 +310,6 @@ func (a *applier) childOf(ch *kvpb.ShapeChange, right counters) (*state, error) 
 	st := &a.st
 	child := &state{applied: st.applied, floors: st.floors, counters: right, openTxns: st.openTxns, firstLevel: st.firstLevel}
 	child.applied.Index, child.applied.Term, child.applied.ConfigIndex = kv.ChildStartIndex, kv.ChildStartTerm, kv.ChildStartIndex
-	if planted.On(planted.ChildFromZero) {
-		child.applied.Index, child.applied.Term = 0, 0
-	}
 	child.applied.Config = bytes.Clone(ch.ChildConfig)
 	d := proto.Clone(ch.Child).(*kvpb.ShardDescriptor)
 	d.Generation, d.Start, d.End = st.desc.Generation+1, bytes.Clone(ch.SplitKey), st.desc.End
@@ -344,9 +340,6 @@ func (a *applier) shrink(child *state, left counters) error {
 	}
 	st.homes = append([]home{{space: ownHome}}, old...)
 	child.homes = append([]home{{space: childHome}}, old...)
-	if planted.On(planted.SplitWithoutRequests) {
-		child.homes = child.homes[:1]
-	}
 	st.pieces, _ = st.splitAt(child.desc.Start)
 	st.bound()
 	st.counters = left

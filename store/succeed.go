@@ -8,7 +8,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 )
 
 // Successor is a shard that takes the place of others which have lost their majority.
@@ -85,9 +84,6 @@ func (db *DB) succeedLocked(ctx context.Context, s *Successor) (*state, error) {
 			st.takeOver(lost)
 		}
 		st.applied.NowMs = max(st.applied.NowMs, lost.applied.NowMs)
-		if planted.On(planted.SuccessorFollowsOn) {
-			s.After = lost.applied.LastVersion
-		}
 	}
 	if err := db.narrow(ctx, st); err != nil {
 		return nil, err

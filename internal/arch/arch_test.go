@@ -59,6 +59,7 @@ var arrows = map[string][]string{
 	"internal/testing/pinned":  {},
 	"internal/testing/faultfs": {},
 	"internal/testing/sample":  {},
+	"internal/testing/plant":   {},
 	"internal/testing/replay":  {},
 	"internal/testing/simnet":  {"kv", "raftnode/peer"},
 	"internal/atomicfile":      {},

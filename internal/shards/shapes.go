@@ -13,7 +13,6 @@ import (
 	"github.com/quorate-db/quorate/internal/load"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/raftnode"
 	"github.com/quorate-db/quorate/store"
@@ -163,7 +162,7 @@ func (s *shapes) carryOut(events []store.ShapeEvent) (failed []store.ShapeEvent)
 		}
 	}
 	var flushed error
-	if flush && !planted.On(planted.ChildBeforeFlush) {
+	if flush {
 		flushed = s.db.Flush()
 	}
 	for _, e := range events {

@@ -1,8 +1,8 @@
 // Package planted holds faults that are made on purpose, to prove that the
 // tests would find them: a test that cannot fail proves nothing.
 //
-// They exist only in binaries that are built with the tag "planted". Without it On
-// is a constant false, so that the compiler leaves the faults out.
+// They exist only in binaries that are built with the tag "planted" and the overlay of
+// internal/testing/plant. Without the tag, On is a constant false.
 package planted
 
 // Fault names a planted fault.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/placement/metapb"
 )
 
@@ -152,7 +151,7 @@ func (s *State) register(n *metapb.Node, old *State, at int64) (*State, *metapb.
 		return old, refuse(kv.CodeTooLarge, "the commands that start and stop a node have at most %d bytes each", commandBytesMax)
 	}
 	known := s.Node(kv.NodeID(n.Id))
-	if known.GetState() == metapb.NodeState_NODE_REMOVED && !planted.On(planted.RemovedNodeReturns) {
+	if known.GetState() == metapb.NodeState_NODE_REMOVED {
 		return old, refuse(kv.CodeConflict, "node %s was removed from the cluster: to add this machine again, start it with an empty data directory", kv.NodeID(n.Id))
 	}
 	record := &metapb.Node{

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/planted"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
 )
@@ -160,7 +159,7 @@ func (in *Input) alive(node kv.NodeID) bool { return in.Health[node].Liveness ==
 
 // zoneOf returns the node's zone. A node without one counts as its own zone.
 func zoneOf(n *metapb.Node) string {
-	if n.Zone != "" && !planted.On(planted.ZonesIgnored) {
+	if n.Zone != "" {
 		return "zone " + n.Zone
 	}
 	return "node " + kv.NodeID(n.Id).String()
