@@ -26,7 +26,7 @@ func (c *Client) controlDo(ctx context.Context, req *request, into any) error {
 		return err
 	}
 	if err := decodeBody(&resp, into); err != nil {
-		return c.garbled(req, &resp, err)
+		return c.undecodable(req, &resp, err)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (c *Client) getJSON(ctx context.Context, target string, into any) error {
 		return err
 	}
 	if err := decodeBody(&resp, into); err != nil {
-		return c.garbled(&req, &resp, err)
+		return c.undecodable(&req, &resp, err)
 	}
 	return nil
 }

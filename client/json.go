@@ -114,8 +114,8 @@ func decodeBody(resp *response, into any) error {
 	return nil
 }
 
-// garbled returns the error for a successful answer whose body cannot be decoded.
-func (c *Client) garbled(req *request, resp *response, err error) *Error {
+// undecodable returns the error for a successful answer whose body cannot be decoded.
+func (c *Client) undecodable(req *request, resp *response, err error) *Error {
 	e := &Error{Code: kv.CodeInternal, Outcome: kv.OutcomeApplied, Status: resp.status, Detail: err.Error(), Cause: err, Attempts: 1}
 	if req.read {
 		e.Outcome = kv.OutcomeNone

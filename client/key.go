@@ -28,7 +28,7 @@ func keyTarget(key, query string) string {
 	}
 	const prefix = "/v1/kv/"
 	var b []byte
-	if fragile(key) || escapes > len(key)/2 {
+	if needsQueryKey(key) || escapes > len(key)/2 {
 		b = make([]byte, 0, len(prefix)+base64.RawURLEncoding.EncodedLen(len(key))+len("?enc=base64url&")+len(query))
 		b = append(b, prefix...)
 		b = base64.RawURLEncoding.AppendEncode(b, []byte(key))
@@ -64,10 +64,10 @@ func appendEscaped(b []byte, s string) []byte {
 	return b
 }
 
-// fragile reports whether a path with this key has segments that something on
+// needsQueryKey reports whether a path with this key has segments that something on
 // the way might remove: empty ones, "." and "..". The empty key is sent as it is
 // and refused by the server.
-func fragile(key string) bool {
+func needsQueryKey(key string) bool {
 	if key == "" {
 		return false
 	}

@@ -274,7 +274,7 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, o AddOptions)
 		Version decimal `json:"version"`
 	}
 	if err := decodeBody(&resp, &body); err != nil {
-		return AddResult{}, c.garbled(&req, &resp, err)
+		return AddResult{}, c.undecodable(&req, &resp, err)
 	}
 	return AddResult{
 		Value: int64(body.Value), Version: max(kv.Version(body.Version), resp.version),

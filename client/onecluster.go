@@ -159,16 +159,16 @@ func (c *Client) noteClaim(ep *endpoint, said claim) {
 	defer g.mu.Unlock()
 	ep.claim.Store(new(said))
 	old := g.verdict.Load()
-	v := g.judge(*old, c.endpoints.given)
+	v := g.decide(*old, c.endpoints.given)
 	if v.conflict != "" && old.conflict == "" {
 		g.surveyed = time.Time{} // the claims of the other endpoints may be old
 	}
 	g.verdict.Store(&v)
 }
 
-// judge returns the verdict that follows from the endpoints' claims. A cluster that was restored or
+// decide returns the verdict that follows from the endpoints' claims. A cluster that was restored or
 // recovered has the old addresses and a new id. The client moves to it once no endpoint is left in the old one.
-func (g *clusterGuard) judge(old clusterVerdict, endpoints []*endpoint) clusterVerdict {
+func (g *clusterGuard) decide(old clusterVerdict, endpoints []*endpoint) clusterVerdict {
 	v := clusterVerdict{cluster: old.cluster, unasked: old.unasked}
 	var named string
 	var first, missing *endpoint

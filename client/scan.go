@@ -101,7 +101,7 @@ func (c *Client) Page(ctx context.Context, r Range, cursor string) (Page, error)
 	}
 	var body wirePage
 	if err := decodeBody(&resp, &body); err != nil {
-		return Page{}, c.garbled(&req, &resp, err)
+		return Page{}, c.undecodable(&req, &resp, err)
 	}
 	return body.page(r.Reverse), nil
 }
@@ -180,7 +180,7 @@ func (c *Client) Query(ctx context.Context, q Query) (QueryResult, error) {
 		Ranges []wirePage `json:"ranges"`
 	}
 	if err := decodeBody(&resp, &body); err != nil {
-		return QueryResult{}, c.garbled(&req, &resp, err)
+		return QueryResult{}, c.undecodable(&req, &resp, err)
 	}
 	out := QueryResult{Gets: getsOf(body.Gets)}
 	for i := range body.Ranges {

@@ -158,7 +158,7 @@ func (c *Client) txn(ctx context.Context, req request, t *Txn) (TxnResult, error
 		Results   []wireOpResult `json:"results"`
 	}
 	if err := decodeBody(&resp, &body); err != nil {
-		return TxnResult{}, c.garbled(&req, &resp, err)
+		return TxnResult{}, c.undecodable(&req, &resp, err)
 	}
 	out := TxnResult{Succeeded: body.Succeeded, Version: kv.Version(body.Version), Replayed: resp.replayed, Served: resp.served()}
 	ran := t.Then
@@ -166,7 +166,7 @@ func (c *Client) txn(ctx context.Context, req request, t *Txn) (TxnResult, error
 		ran = t.Else
 	}
 	if out.Results, err = results(body.Results, ran); err != nil {
-		return TxnResult{}, c.garbled(&req, &resp, err)
+		return TxnResult{}, c.undecodable(&req, &resp, err)
 	}
 	return out, nil
 }
@@ -194,11 +194,11 @@ func (c *Client) Batch(ctx context.Context, ops []Op) ([]OpResult, error) {
 		Results []wireOpResult `json:"results"`
 	}
 	if err := decodeBody(&resp, &body); err != nil {
-		return nil, c.garbled(&req, &resp, err)
+		return nil, c.undecodable(&req, &resp, err)
 	}
 	out, err := results(body.Results, ops)
 	if err != nil {
-		return nil, c.garbled(&req, &resp, err)
+		return nil, c.undecodable(&req, &resp, err)
 	}
 	return out, nil
 }

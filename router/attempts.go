@@ -68,26 +68,26 @@ func (a *attempts) target(d *kvpb.ShardDescriptor) kv.NodeID {
 }
 
 func (a *attempts) choose(d *kvpb.ShardDescriptor, shard kv.ShardID) kv.NodeID {
-	if a.promising(a.hint) {
+	if a.worthAsking(a.hint) {
 		return a.hint
 	}
 	local := a.r.localLeader(shard)
 	if local == a.r.self {
 		return local
 	}
-	if cached := a.r.leaders.get(shard); a.promising(cached) {
+	if cached := a.r.leaders.get(shard); a.worthAsking(cached) {
 		return cached
 	}
-	if a.promising(local) {
+	if a.worthAsking(local) {
 		return local
 	}
 	return a.nextVoter(d)
 }
 
-// promising reports whether to ask a node that is said to lead. A node that did not answer a
+// worthAsking reports whether to ask a node that is said to lead. A node that did not answer a
 // moment ago may be down, and the others may not know that yet. For a while the others are
 // asked instead, until they name another leader.
-func (a *attempts) promising(node kv.NodeID) bool {
+func (a *attempts) worthAsking(node kv.NodeID) bool {
 	return node != 0 && node != a.asked && !a.avoided(node)
 }
 
@@ -142,7 +142,7 @@ func (a *attempts) again(ctx context.Context, cause error) error {
 	e := a.note(cause)
 	t := timing.From(ctx)
 	pause := a.bookFailure(t, e)
-	if !a.worthwhile(e) {
+	if !a.mayRetry(e) {
 		return a.failure(ctx, e)
 	}
 	now := time.Now()
@@ -231,10 +231,10 @@ func certain(e *kv.Error) bool {
 	return e.Outcome == kv.OutcomeNotApplied
 }
 
-// worthwhile reports whether another attempt may succeed. An overload is returned to the
+// mayRetry reports whether another attempt may succeed. An overload is returned to the
 // client, which causes it. But while a write is in doubt, the router retries to learn the
 // outcome, and so it does for a large write.
-func (a *attempts) worthwhile(e *kv.Error) bool {
+func (a *attempts) mayRetry(e *kv.Error) bool {
 	switch e.Code {
 	case kv.CodeNotLeader, kv.CodeNoReplica, kv.CodeWrongShard, kv.CodeUnavailable,
 		kv.CodeDraining, kv.CodeOutcomeUnknown, kv.CodeTimeout:
@@ -250,7 +250,7 @@ func (a *attempts) worthwhile(e *kv.Error) bool {
 // node, otherwise a random half to the whole of a time that doubles every second attempt. So
 // the pause prolongs an outage by a third at most.
 func (a *attempts) delay(e *kv.Error) time.Duration {
-	news := e.Code == kv.CodeWrongShard || e.Code == kv.CodeNotLeader && a.promising(a.hint) || a.newLeader
+	news := e.Code == kv.CodeWrongShard || e.Code == kv.CodeNotLeader && a.worthAsking(a.hint) || a.newLeader
 	if news && a.quick < quickMax {
 		a.quick++
 		return 0

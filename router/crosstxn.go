@@ -254,15 +254,15 @@ func (a *crossAttempt) lockShard(ctx context.Context, keys []*kvpb.LockedKey, wa
 // for that only if another attempt follows, which would meet them.
 func (a *crossAttempt) release(ctx context.Context, wait bool) {
 	if wait {
-		_ = a.r.unlock(ctx, a.attempt, nil, a.locked) // a lock that is left is resolved by those who meet it
+		_ = a.r.unlock(ctx, a.attempt, nil, a.locked) // a lock that is left is resolved by the next request
 		return
 	}
-	a.soon(func(ctx context.Context) error { return a.r.unlock(ctx, a.attempt, nil, a.locked) })
+	a.unlockLater(func(ctx context.Context) error { return a.r.unlock(ctx, a.attempt, nil, a.locked) })
 }
 
-// soon removes the attempt's locks in the background. If there is no room or fn fails, the
+// unlockLater removes the attempt's locks in the background. If there is no room or fn fails, the
 // leaders of their shards do it later.
-func (a *crossAttempt) soon(fn func(context.Context) error) {
+func (a *crossAttempt) unlockLater(fn func(context.Context) error) {
 	a.r.background.start(func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 		defer cancel()
@@ -284,7 +284,7 @@ func (a *crossAttempt) decide(ctx context.Context) (kv.Written, error) {
 	result, served, err := a.r.write(ctx, &at, c)
 	a.id = c.id
 	if err == nil {
-		a.soon(func(ctx context.Context) error { return a.r.unlock(ctx, a.attempt, result.Attempt, a.locked) })
+		a.unlockLater(func(ctx context.Context) error { return a.r.unlock(ctx, a.attempt, result.Attempt, a.locked) })
 		return a.r.written(result, 0, served)
 	}
 	return kv.Written{}, a.undecided(ctx, &at, err)
@@ -319,7 +319,7 @@ func (a *crossAttempt) undecided(ctx context.Context, at *attempts, err error) e
 		}
 	default:
 		a.doubt = true
-		a.soon(func(ctx context.Context) error { return a.r.endAttempt(ctx, a.attempt, a.locked) })
+		a.unlockLater(func(ctx context.Context) error { return a.r.endAttempt(ctx, a.attempt, a.locked) })
 		return err
 	}
 	switch {

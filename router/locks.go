@@ -64,7 +64,7 @@ func (r *Router) Resolve(locks []*kvpb.Attempt) {
 func (r *Router) resolveSoon(lock *kvpb.Attempt) {
 	r.resolving.during(&r.background, attemptOf(lock.Id), resolveTimeout, func(ctx context.Context) {
 		if r.coordinated(ctx, lock) {
-			_ = r.sleep(ctx, resolvePause) // those who wait ask again
+			_ = r.sleep(ctx, resolvePause) // waiting requests ask again
 			return
 		}
 		if err := r.endAttempt(ctx, lock, lock.Keys); err != nil {

@@ -247,7 +247,7 @@ func TestStatusesAreAllMapped(t *testing.T) {
 		if r.Code == "" || r.Code == kv.CodeOutcomeUnknown || r.Outcome != kv.OutcomeNone || r.Detail != "why" {
 			t.Errorf("%s of a read: %+v", name, r)
 		}
-		if m := meaningOf(s); m.settled && m.outcome != kv.OutcomeNotApplied {
+		if m := infoOf(s); m.settled && m.outcome != kv.OutcomeNotApplied {
 			t.Errorf("%s settles a doubt with outcome %s", name, m.outcome)
 		}
 	}

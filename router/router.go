@@ -247,12 +247,12 @@ func (r *Router) Close() {
 // bounded adds the default deadline to ctx if it has none.
 func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
-		return ctx, nothing
+		return ctx, noCancel
 	}
 	return context.WithTimeout(ctx, kv.RequestTimeoutDefault)
 }
 
-func nothing() {}
+func noCancel() {}
 
 // observe records a shard's time. New request ids are dated no earlier: otherwise a node whose
 // clock is behind would make ids that shards have already forgotten.

@@ -120,7 +120,7 @@ func (r *Router) takeShard(w *walk, d *kvpb.ShardDescriptor, resp *kvpb.ReadResp
 	if err := w.take(d, resp, served); err != nil {
 		return err
 	}
-	r.note(w.req.Read.View, &kvpb.ReadRequest{Scan: w.walked(lo, hi)}, resp.View)
+	r.note(w.req.Read.View, &kvpb.ReadRequest{Scan: w.covered(lo, hi)}, resp.View)
 	return nil
 }
 
@@ -176,9 +176,9 @@ func newWalk(req kv.ScanRequest) *walk {
 	return w
 }
 
-// walked returns the range that was read since the rest was [lo, hi). At the end of all keys, advance
+// covered returns the range that was read since the rest was [lo, hi). At the end of all keys, advance
 // does not move.
-func (w *walk) walked(lo, hi []byte) *kvpb.Scan {
+func (w *walk) covered(lo, hi []byte) *kvpb.Scan {
 	if w.req.Reverse {
 		if !bytes.Equal(w.hi, hi) && bytes.Compare(w.hi, lo) > 0 {
 			lo = w.hi

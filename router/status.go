@@ -7,8 +7,8 @@ import (
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
-// meaning is the error that a status stands for.
-type meaning struct {
+// statusInfo is the error that a status stands for.
+type statusInfo struct {
 	code    kv.Code
 	outcome kv.Outcome // of a write; reads have none
 	// settled means that the answer resolves any doubt about earlier attempts (invariant 3).
@@ -17,7 +17,7 @@ type meaning struct {
 }
 
 // meanings has an entry for each kvpb.Status. Only STATUS_OK has no error.
-var meanings = [...]meaning{
+var meanings = [...]statusInfo{
 	kvpb.Status_STATUS_UNSPECIFIED:      {kv.CodeInternal, kv.OutcomeUnknown, false},
 	kvpb.Status_STATUS_OK:               {},
 	kvpb.Status_STATUS_CONDITION_FAILED: {kv.CodeConditionFailed, kv.OutcomeNotApplied, true},
@@ -43,7 +43,7 @@ var meanings = [...]meaning{
 	kvpb.Status_STATUS_ATTEMPT_ENDED: {kv.CodeUnavailable, kv.OutcomeNotApplied, true},
 }
 
-func meaningOf(s kvpb.Status) meaning {
+func infoOf(s kvpb.Status) statusInfo {
 	if s < 0 || int(s) >= len(meanings) {
 		// A newer release has more statuses.
 		return meanings[kvpb.Status_STATUS_UNSPECIFIED]
@@ -64,7 +64,7 @@ func statusError(op Op, shard kv.ShardID, s kvpb.Status, detail string) *kv.Erro
 	if s == kvpb.Status_STATUS_OK {
 		return nil
 	}
-	m := meaningOf(s)
+	m := infoOf(s)
 	if detail == "" {
 		detail = "shard " + shard.String() + " answered " + s.String()
 	}

@@ -35,7 +35,7 @@ func (a *attempts) bookFailure(t *timing.Timeline, e *kv.Error) timing.Phase {
 		noteLock(t, lock)
 	case e.Code == kv.CodeOverloaded:
 		phase = timing.Admission
-	case !a.worthwhile(e):
+	case !a.mayRetry(e):
 		t.Lap(timing.Forward)
 		return timing.Retry
 	case e.Code == kv.CodeWrongShard, e.Cause == errFrozen:

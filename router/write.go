@@ -241,7 +241,7 @@ func (a *attempts) refusal(ctx context.Context, shard kv.ShardID, result *kvpb.R
 	if result.Reason != 0 {
 		e = kv.Refused(result.Reason, kv.OutcomeNotApplied, result.Detail)
 	}
-	if meaningOf(result.Status).settled {
+	if infoOf(result.Status).settled {
 		return e
 	}
 	a.note(e)

@@ -179,7 +179,7 @@ func (t *top) live(ctx context.Context, out *os.File) error {
 			if i > 0 {
 				b.WriteString("\r\n")
 			}
-			b.WriteString(cut(line, width))
+			b.WriteString(truncateLine(line, width))
 			b.WriteString(ansiEOL)
 		}
 		b.WriteString(ansiBelow)
@@ -218,8 +218,8 @@ func quitByKey(ctx context.Context, stdin any) (context.Context, func()) {
 	}
 }
 
-// cut shortens a line to width characters, not counting colour sequences.
-func cut(line string, width int) string {
+// truncateLine shortens a line to width characters, not counting colour sequences.
+func truncateLine(line string, width int) string {
 	var b strings.Builder
 	for seen := 0; line != ""; {
 		if rest, ok := strings.CutPrefix(line, "\x1b["); ok {

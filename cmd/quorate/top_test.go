@@ -54,7 +54,7 @@ func TestTopFitsTheTerminal(t *testing.T) {
 		t.Errorf("%d lines:\n%s", len(lines), strings.Join(lines, "\n"))
 	}
 	for in, want := range map[string]string{"abc": "ab", "a": "a", "": "", "grün": "gr", "\x1b[31mabc\x1b[0mdef": "\x1b[31mab\x1b[0m"} {
-		if got := cut(in, 2); got != want {
+		if got := truncateLine(in, 2); got != want {
 			t.Errorf("%q is cut to %q, want %q", in, got, want)
 		}
 	}

@@ -72,7 +72,7 @@ func newConn(s *Server, nc *net.TCPConn) *conn {
 	}
 	c.req.http, c.req.prefix, c.req.also = r.WithContext(c.ctx), s.opts.Prefix, s.opts.Also
 	c.res.header, c.res.conn = http.Header{}, c
-	c.watch = time.AfterFunc(time.Hour, c.look)
+	c.watch = time.AfterFunc(time.Hour, c.checkClientGone)
 	c.watch.Stop()
 	return c
 }
@@ -88,7 +88,7 @@ func (c *conn) serve(rest *handoff) {
 		n, v := c.req.parse(c.buf[c.start:c.end])
 		switch v {
 		case wholeRequest:
-			if !c.answer() {
+			if !c.respond() {
 				_ = c.nc.Close()
 				return
 			}
@@ -156,9 +156,9 @@ func (c *conn) makeRoom() {
 	c.start = 0
 }
 
-// answer runs the handler and writes its answer. It returns false if the connection has
+// respond runs the handler and writes its answer. It returns false if the connection has
 // ended.
-func (c *conn) answer() (ok bool) {
+func (c *conn) respond() (ok bool) {
 	if !c.state.CompareAndSwap(stateIdle, stateBusy) {
 		return false
 	}
@@ -187,8 +187,8 @@ func (c *conn) answer() (ok bool) {
 	return !c.s.shut.Load() // the client was not told that the connection ends, and may use it again
 }
 
-// look runs during a long request, and cancels it if its client has gone.
-func (c *conn) look() {
+// checkClientGone runs during a long request, and cancels it if its client has gone.
+func (c *conn) checkClientGone() {
 	if c.state.Load() != stateBusy {
 		return
 	}

@@ -164,13 +164,13 @@ func (w *response) sendLarge(body []byte) (int, error) {
 	return len(body), nil
 }
 
-// dated is a second's Date header.
-type dated struct {
+// cachedDate is a second's Date header.
+type cachedDate struct {
 	second int64
 	text   string
 }
 
-var lastDate atomic.Pointer[dated]
+var lastDate atomic.Pointer[cachedDate]
 
 // httpDate returns the time for a Date header.
 func httpDate() string {
@@ -178,7 +178,7 @@ func httpDate() string {
 	if d := lastDate.Load(); d != nil && d.second == now.Unix() {
 		return d.text
 	}
-	d := &dated{second: now.Unix(), text: now.UTC().Format(http.TimeFormat)}
+	d := &cachedDate{second: now.Unix(), text: now.UTC().Format(http.TimeFormat)}
 	lastDate.Store(d)
 	return d.text
 }

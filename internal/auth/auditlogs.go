@@ -83,11 +83,11 @@ func (s *auditSum) add(n kv.NodeInfo, p audit.Page) {
 			s.floor = end
 		}
 	}
-	s.cut()
+	s.trim()
 }
 
-// cut sorts the entries and drops those below the floor or beyond the limit.
-func (s *auditSum) cut() {
+// trim sorts the entries and drops those below the floor or beyond the limit.
+func (s *auditSum) trim() {
 	all := s.page.Entries
 	slices.SortFunc(all, func(a, b kv.AuditEntry) int {
 		return cmp.Or(b.Time.Compare(a.Time), cmp.Compare(a.NodeName, b.NodeName), cmp.Compare(b.Seq, a.Seq))

@@ -99,8 +99,8 @@ func (c *call) admit(ctx context.Context, info gateway.Info, token string) error
 	return nil
 }
 
-// patiently runs reads again while the node has no room for what they return.
-func patiently[R any](c *call, read func() (R, error)) (resp R, err error) {
+// retryWhileFull runs reads again while the node has no room for what they return.
+func retryWhileFull[R any](c *call, read func() (R, error)) (resp R, err error) {
 	err = gateway.Patiently(c.Context(), func() (err error) {
 		if resp, err = read(); err != nil {
 			c.DropRange()

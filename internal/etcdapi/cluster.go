@@ -45,7 +45,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	})
 }
 
-// Snapshot says what to use instead.
+// Snapshot returns an error that names the alternative.
 func (s *Server) Snapshot(*pb.SnapshotRequest, pb.Maintenance_SnapshotServer) error {
 	return status.Error(codes.Unimplemented, "quorate: there are no snapshots in etcd's format: use 'quorate backup', which includes keyspaces")
 }

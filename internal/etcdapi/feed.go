@@ -97,14 +97,14 @@ func (f *feed) run(ctx context.Context, position int64) {
 		var err error
 		if since == 0 {
 			var served kv.Served
-			served, err = f.s.look(ctx, f.prefix, kv.ReadOptions{Consistency: kv.Stale, AtRevision: position})
+			served, err = f.s.readStatus(ctx, f.prefix, kv.ReadOptions{Consistency: kv.Stale, AtRevision: position})
 			since = served.At
 		}
 		if err == nil {
 			err = f.follow(ctx, &position, &since)
 		}
 		if isCompacted(err) || kv.ReasonOf(err) == kvpb.Reason_REASON_FUTURE_REVISION {
-			if now, err := f.s.look(ctx, f.prefix, kv.ReadOptions{}); err == nil {
+			if now, err := f.s.readStatus(ctx, f.prefix, kv.ReadOptions{}); err == nil {
 				position, since = now.Keyspace.GetRevision(), 0
 				f.skipTo(position)
 			}

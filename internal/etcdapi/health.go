@@ -26,7 +26,7 @@ func (s *Server) probe(ctx context.Context, consistency kv.Consistency) error {
 		defer cancel()
 	}
 	_, err := serveAs(ctx, s, gateway.Info{Class: gateway.ClassProbe, Need: gateway.NeedNothing}, "", func(c *call) (kv.Served, error) {
-		return s.look(c.Context(), c.prefix, kv.ReadOptions{Consistency: consistency})
+		return s.readStatus(c.Context(), c.prefix, kv.ReadOptions{Consistency: consistency})
 	})
 	return err
 }

@@ -26,21 +26,21 @@ const (
 // leadership is what the port knows about the leader of its keyspace.
 type leadership struct {
 	node           atomic.Uint64 // 0 = not known
-	calls, streams presence
+	calls, streams condition
 }
 
-// presence is a condition whose end can be waited for. One goroutine sets it.
-type presence struct {
+// condition is a condition whose end can be waited for. One goroutine sets it.
+type condition struct {
 	current atomic.Pointer[context.Context]
 	end     context.CancelFunc
 }
 
 // lasts returns a context that ends with the condition.
-func (p *presence) lasts() context.Context { return *p.current.Load() }
+func (p *condition) lasts() context.Context { return *p.current.Load() }
 
-func (p *presence) holds() bool { return p.lasts().Err() == nil }
+func (p *condition) holds() bool { return p.lasts().Err() == nil }
 
-func (p *presence) set(holds bool) {
+func (p *condition) set(holds bool) {
 	if !holds {
 		p.end()
 	} else if p.end == nil || !p.holds() {
@@ -51,7 +51,7 @@ func (p *presence) set(holds bool) {
 }
 
 // bound returns a context that also ends with the condition. Its cause is then etcd's "no leader".
-func (p *presence) bound(ctx context.Context) (context.Context, func()) {
+func (p *condition) bound(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(p.lasts(), func() { cancel(rpctypes.ErrGRPCNoLeader) })
 	return ctx, func() {
@@ -95,7 +95,7 @@ func (s *Server) findLeader() (node kv.NodeID, missing bool, again time.Duration
 	}
 	ctx, cancel := context.WithTimeout(s.life, leaderPatience)
 	defer cancel()
-	served, err := s.look(ctx, info.Prefix, kv.ReadOptions{})
+	served, err := s.readStatus(ctx, info.Prefix, kv.ReadOptions{})
 	if err != nil && kv.ReasonOf(err) == 0 {
 		return 0, true, leaderCheck / 10
 	}

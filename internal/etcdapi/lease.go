@@ -53,7 +53,7 @@ func (s *Server) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	return serveStream(stream.Context(), s, func(c *call) (err error) {
 		some, last := make(chan []int64, 1), make(chan received[[]int64])
 		go gatherRenewals(c.life, stream, some, last)
-		k := keeper{call: c, send: stream.Send}
+		k := leaseRenewer{call: c, send: stream.Send}
 		for err == nil {
 			select {
 			case ids := <-some:
@@ -99,8 +99,8 @@ func gatherRenewals(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, s
 	}
 }
 
-// keeper renews the leases of a stream, in rounds.
-type keeper struct {
+// leaseRenewer renews the leases of a stream, in rounds.
+type leaseRenewer struct {
 	*call
 	send func(*pb.LeaseKeepAliveResponse) error
 	last round // zero unless it was large
@@ -139,7 +139,7 @@ const (
 //
 // Clients repeat all requests of a round that takes long. Renewing those again would double the work just
 // when the node is busy, so they are answered with the time that is left.
-func (k *keeper) renew(ids []int64) (failure error) {
+func (k *leaseRenewer) renew(ids []int64) (failure error) {
 	last, renewed := k.last, map[int64]renewal{}
 	if k.last = (round{}); time.Since(last.ended) > repeatsWithin {
 		last = round{}
@@ -176,7 +176,7 @@ func (k *keeper) renew(ids []int64) (failure error) {
 }
 
 // step renews some leases, and notes the outcomes.
-func (k *keeper) step(ids []int64, renewed map[int64]renewal) error {
+func (k *leaseRenewer) step(ids []int64, renewed map[int64]renewal) error {
 	if err := k.StillAllowed(); err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func TestRepeatsOfALargeRoundGetTheTimeThatIsLeft(t *testing.T) {
 	r.grant(2)
 	must(t, serveStream(r.ctx, r.server, func(c *call) error {
 		var ttl int64
-		k := keeper{call: c, send: func(resp *pb.LeaseKeepAliveResponse) error {
+		k := leaseRenewer{call: c, send: func(resp *pb.LeaseKeepAliveResponse) error {
 			ttl = resp.TTL
 			return nil
 		}}

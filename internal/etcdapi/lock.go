@@ -80,7 +80,7 @@ func (s *Server) campaign(ctx context.Context, r *lockpb.Candidate) (*lockpb.Ele
 		return nil, err
 	}
 	office.Rev = entered.Responses[len(entered.Responses)-1].GetResponseRange().Kvs[0].CreateRevision
-	header, err := s.awaitOffice(ctx, office)
+	header, err := s.awaitLeadership(ctx, office)
 	if err == nil && ctx.Err() == nil {
 		return &lockpb.Elected{Header: lockHeader(header), Leader: office}, nil
 	}
@@ -93,8 +93,8 @@ func (s *Server) campaign(ctx context.Context, r *lockpb.Candidate) (*lockpb.Ele
 	return nil, err
 }
 
-// awaitOffice waits until no candidate is left that came before one.
-func (s *Server) awaitOffice(ctx context.Context, office *lockpb.Office) (*pb.ResponseHeader, error) {
+// awaitLeadership waits until no candidate is left that came before one.
+func (s *Server) awaitLeadership(ctx context.Context, office *lockpb.Office) (*pb.ResponseHeader, error) {
 	last := candidates(office.Name)
 	last.KeysOnly, last.MaxCreateRevision, last.Limit = true, office.Rev, 2
 	last.SortTarget, last.SortOrder = pb.RangeRequest_CREATE, pb.RangeRequest_DESCEND
@@ -153,7 +153,7 @@ func (s *Server) watchUntil(ctx context.Context, use func([]*mvccpb.Event) error
 }
 
 func (s *Server) proclaim(ctx context.Context, r *lockpb.Act) (*lockpb.Done, error) {
-	resp, err := s.inOffice(ctx, r.Leader, putOf(r.Leader, r.Value))
+	resp, err := s.asLeader(ctx, r.Leader, putOf(r.Leader, r.Value))
 	if err == nil && !resp.Succeeded {
 		err = errNotElected
 	}
@@ -161,12 +161,12 @@ func (s *Server) proclaim(ctx context.Context, r *lockpb.Act) (*lockpb.Done, err
 }
 
 func (s *Server) resign(ctx context.Context, r *lockpb.Act) (*lockpb.Done, error) {
-	resp, err := s.inOffice(ctx, r.Leader, &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: r.Leader.GetKey()}}})
+	resp, err := s.asLeader(ctx, r.Leader, &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: r.Leader.GetKey()}}})
 	return &lockpb.Done{Header: lockHeader(resp.GetHeader())}, err
 }
 
-// inOffice applies an operation if a candidate's key is still the one that it has created.
-func (s *Server) inOffice(ctx context.Context, office *lockpb.Office, op *pb.RequestOp) (*pb.TxnResponse, error) {
+// asLeader applies an operation if a candidate's key is still the one that it has created.
+func (s *Server) asLeader(ctx context.Context, office *lockpb.Office, op *pb.RequestOp) (*pb.TxnResponse, error) {
 	if office == nil {
 		return nil, errNoOffice
 	}

@@ -130,7 +130,7 @@ func (g gauges) Collect(out chan<- prometheus.Metric) {
 	gauge("etcd_server_quota_backend_bytes", "The quota of the keyspace.", info.Wanted.GetQuotaBytes(), nil)
 	ctx, cancel := context.WithTimeout(s.life, leaderPatience)
 	defer cancel()
-	if served, err := s.look(ctx, info.Prefix, kv.ReadOptions{Consistency: kv.Stale}); err == nil {
+	if served, err := s.readStatus(ctx, info.Prefix, kv.ReadOptions{Consistency: kv.Stale}); err == nil {
 		keyspaceGauges(served.Keyspace, func(name, help string, value int64) { gauge(name, help, value, nil) })
 	}
 }

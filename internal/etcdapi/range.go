@@ -29,7 +29,7 @@ func (s *Server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespon
 		if err := checkRange(r); err != nil {
 			return nil, err
 		}
-		return patiently(c, func() (*pb.RangeResponse, error) { return c.wholeRange(r) })
+		return retryWhileFull(c, func() (*pb.RangeResponse, error) { return c.wholeRange(r) })
 	})
 }
 
@@ -76,7 +76,7 @@ func (c *call) streamRange(r *pb.RangeRequest, send func([]*mvccpb.KeyValue) err
 		}
 		return last, err
 	}
-	last, err := patiently(c, func() (*pb.RangeResponse, error) { return c.wholeRange(r) })
+	last, err := retryWhileFull(c, func() (*pb.RangeResponse, error) { return c.wholeRange(r) })
 	for i, size := 0, 0; err == nil && i < len(last.Kvs); i++ {
 		if size += proto.Size(last.Kvs[i]); size > pageBytes && i > 0 {
 			err = send(last.Kvs[:i])
@@ -115,7 +115,7 @@ func (c *call) readRange(r *pb.RangeRequest, v *view, send func([]*mvccpb.KeyVal
 	read := func() (page, error) { return c.page(keys, v, p) }
 	for more := true; more && p.limit > 0; p.count = false {
 		if send != nil && len(resp.Kvs) > 0 {
-			arrange(r, resp)
+			filterAndSort(r, resp)
 			if err := send(resp.Kvs); err != nil {
 				return nil, err
 			}
@@ -124,7 +124,7 @@ func (c *call) readRange(r *pb.RangeRequest, v *view, send func([]*mvccpb.KeyVal
 		}
 		got, err := read()
 		if send != nil && err != nil && kv.CodeOf(err) == kv.CodeOverloaded { // a stream cannot begin again
-			got, err = patiently(c, read)
+			got, err = retryWhileFull(c, read)
 		}
 		if err != nil {
 			return nil, err
@@ -141,12 +141,12 @@ func (c *call) readRange(r *pb.RangeRequest, v *view, send func([]*mvccpb.KeyVal
 		}
 		keys, more, p.limit = got.rest, got.more, p.limit-int64(len(got.kvs))
 	}
-	arrange(r, resp)
+	filterAndSort(r, resp)
 	return resp, nil
 }
 
-// arrange filters, sorts and shortens a response whose keys are in their order.
-func arrange(r *pb.RangeRequest, resp *pb.RangeResponse) {
+// filterAndSort filters, sorts and shortens a response whose keys are in their order.
+func filterAndSort(r *pb.RangeRequest, resp *pb.RangeResponse) {
 	outside := func(n, least, most int64) bool { return least != 0 && n < least || most != 0 && n > most }
 	resp.Kvs = slices.DeleteFunc(resp.Kvs, func(p *mvccpb.KeyValue) bool {
 		return outside(p.ModRevision, r.MinModRevision, r.MaxModRevision) || outside(p.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision)
@@ -199,7 +199,7 @@ func (s *Server) keepCounts() {
 			continue
 		}
 		stale := kv.ReadOptions{Consistency: kv.Stale}
-		now, err := s.look(s.life, info.Prefix, stale)
+		now, err := s.readStatus(s.life, info.Prefix, stale)
 		if k := now.Keyspace; err == nil && k.Revision != counted && k.LiveBytes <= countedBytesMax {
 			all := &kvpb.Count{Start: append(slices.Clip(info.Prefix), 0), End: info.Span().End}
 			if _, _, err := s.opts.Gateway.ReadUnchecked(s.life, info.Prefix, &kvpb.ReadRequest{Count: all}, stale); err == nil {

@@ -57,7 +57,7 @@ type Server struct {
 	opts    Options
 	member  uint64
 	leader  leadership
-	shown   shown
+	shown   newestServed
 	feeds   feeds
 	metrics *metrics
 

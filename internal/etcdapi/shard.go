@@ -31,8 +31,8 @@ func (c *call) stillOpen() error {
 	return nil
 }
 
-// look reads the keyspace's status, and the version of opts.AtRevision.
-func (s *Server) look(ctx context.Context, prefix []byte, opts kv.ReadOptions) (kv.Served, error) {
+// readStatus reads the keyspace's status, and the version of opts.AtRevision.
+func (s *Server) readStatus(ctx context.Context, prefix []byte, opts kv.ReadOptions) (kv.Served, error) {
 	opts.Keyspace = s.opts.Keyspace
 	_, served, err := s.opts.Gateway.ReadUnchecked(ctx, prefix, &kvpb.ReadRequest{}, opts)
 	return served, err
@@ -40,7 +40,7 @@ func (s *Server) look(ctx context.Context, prefix []byte, opts kv.ReadOptions) (
 
 // knownState returns the keyspace's status as far as this node knows it. It needs no leader.
 func (c *call) knownState() (*kvpb.KeyspaceStatus, error) {
-	served, err := c.s.look(c.Context(), c.prefix, kv.ReadOptions{Consistency: kv.Stale})
+	served, err := c.s.readStatus(c.Context(), c.prefix, kv.ReadOptions{Consistency: kv.Stale})
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func (c *call) latestState() (*kvpb.KeyspaceStatus, kv.NodeID, error) {
 	if led := &c.s.leader.calls; led.holds() {
 		ctx, cancel := led.bound(c.Context())
 		defer cancel()
-		if served, err := c.s.look(ctx, c.prefix, kv.ReadOptions{}); err == nil || kv.ReasonOf(err) != 0 {
+		if served, err := c.s.readStatus(ctx, c.prefix, kv.ReadOptions{}); err == nil || kv.ReasonOf(err) != 0 {
 			return served.Keyspace, served.Node, err
 		}
 		c.Renew()
@@ -83,7 +83,7 @@ func (c *call) options(v *view) kv.ReadOptions {
 	return o
 }
 
-func (v *view) fix(served kv.Served) {
+func (v *view) pinRevision(served kv.Served) {
 	if v.current != 0 {
 		return
 	}
@@ -107,13 +107,13 @@ func (c *call) read(v *view, req *kvpb.ReadRequest) (resp *kvpb.ReadResponse, er
 	}
 	served, err := c.s.shown.readNotBehind(opts, func(opts kv.ReadOptions) (served kv.Served, err error) {
 		if req == nil {
-			return c.s.look(c.Context(), c.prefix, opts)
+			return c.s.readStatus(c.Context(), c.prefix, opts)
 		}
 		resp, served, err = c.ReadKeyspace(c.prefix, req, opts)
 		return served, err
 	})
 	if err == nil {
-		v.fix(served)
+		v.pinRevision(served)
 	}
 	return resp, err
 }

@@ -13,15 +13,15 @@ import (
 // catchUpDelay is how long after a response this node's replica is made to reach what that has shown.
 const catchUpDelay = 20 * time.Millisecond
 
-// shown is the newest state that the port has shown to a client. This node's replica may not have it yet,
+// newestServed is the newest state that the port has shown to a client. This node's replica may not have it yet,
 // because writes and events come from the leader.
-type shown struct {
+type newestServed struct {
 	revision, compacted atomic.Int64
 	rose                chan struct{}
 }
 
 // raise raises one of the numbers.
-func (s *shown) raise(number *atomic.Int64, to int64) {
+func (s *newestServed) raise(number *atomic.Int64, to int64) {
 	for was := number.Load(); was < to; was = number.Load() {
 		if number.CompareAndSwap(was, to) {
 			signal(s.rose)
@@ -38,7 +38,7 @@ func signal(c chan<- struct{}) {
 }
 
 // readNotBehind reads as opts asks, but linearizably if a stale read is behind what was shown (invariant 4).
-func (s *shown) readNotBehind(opts kv.ReadOptions, read func(kv.ReadOptions) (kv.Served, error)) (kv.Served, error) {
+func (s *newestServed) readNotBehind(opts kv.ReadOptions, read func(kv.ReadOptions) (kv.Served, error)) (kv.Served, error) {
 	revision, compacted := s.revision.Load(), s.compacted.Load()
 	behind := func(k *kvpb.KeyspaceStatus) bool {
 		return k.GetRevision() < revision || k.GetCompactedRevision() < compacted
@@ -67,7 +67,7 @@ func (s *Server) catchUp() {
 		if info, ok := s.opts.Find(s.opts.Keyspace); ok {
 			ctx, cancel := context.WithTimeout(s.life, leaderPatience)
 			// After an error, the next stale read does the same.
-			_, _ = s.shown.readNotBehind(kv.ReadOptions{Consistency: kv.Stale}, func(o kv.ReadOptions) (kv.Served, error) { return s.look(ctx, info.Prefix, o) })
+			_, _ = s.shown.readNotBehind(kv.ReadOptions{Consistency: kv.Stale}, func(o kv.ReadOptions) (kv.Served, error) { return s.readStatus(ctx, info.Prefix, o) })
 			cancel()
 		}
 	}

@@ -68,7 +68,7 @@ func (s *Server) txn(ctx context.Context, op kv.ClientOp, r *pb.TxnRequest) (*pb
 			return nil, err
 		}
 		if readsOnly(r) {
-			return patiently(c, func() (*pb.TxnResponse, error) { return c.readTxn(r) })
+			return retryWhileFull(c, func() (*pb.TxnResponse, error) { return c.readTxn(r) })
 		}
 		for _, branch := range [][]*pb.RequestOp{r.Success, r.Failure} {
 			if _, err := c.footprintOf(branch); err != nil {
@@ -89,8 +89,8 @@ func (s *Server) txn(ctx context.Context, op kv.ClientOp, r *pb.TxnRequest) (*pb
 		if err != nil {
 			return nil, err
 		}
-		resp, err := patiently(c, func() (*pb.TxnResponse, error) {
-			a := answer{call: c, res: res, before: kv.Version(res.CommittedVersion), revision: res.Revision}
+		resp, err := retryWhileFull(c, func() (*pb.TxnResponse, error) {
+			a := txnResponder{call: c, res: res, before: kv.Version(res.CommittedVersion), revision: res.Revision}
 			if res.Revised {
 				a.before--
 				a.revision--
@@ -191,8 +191,8 @@ func (c *call) translateOps(ops []*pb.RequestOp) (out []*kvpb.Op, err error) {
 	return out, nil
 }
 
-// answer builds the response to a transaction that was applied, operation by operation.
-type answer struct {
+// txnResponder builds the response to a transaction that was applied, operation by operation.
+type txnResponder struct {
 	*call
 	res      *kvpb.TxnResult
 	before   kv.Version // of the state before the transaction
@@ -200,7 +200,7 @@ type answer struct {
 	revision int64      // after them
 }
 
-func (a *answer) txn(r *pb.TxnRequest, succeeded bool, results []*kvpb.OpResult) (*pb.TxnResponse, error) {
+func (a *txnResponder) txn(r *pb.TxnRequest, succeeded bool, results []*kvpb.OpResult) (*pb.TxnResponse, error) {
 	resp, ops := &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: succeeded}, r.GetSuccess()
 	if !succeeded {
 		ops = r.GetFailure()
@@ -218,7 +218,7 @@ func (a *answer) txn(r *pb.TxnRequest, succeeded bool, results []*kvpb.OpResult)
 	return resp, nil
 }
 
-func (a *answer) op(op *pb.RequestOp, res *kvpb.OpResult) (_ *pb.ResponseOp, err error) {
+func (a *txnResponder) op(op *pb.RequestOp, res *kvpb.OpResult) (_ *pb.ResponseOp, err error) {
 	switch r := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
 		resp, err := a.readAfter(r.RequestRange, res)
@@ -257,7 +257,7 @@ func (a *answer) op(op *pb.RequestOp, res *kvpb.OpResult) (_ *pb.ResponseOp, err
 }
 
 // replaced returns the keys of a range as an operation has found them.
-func (a *answer) replaced(key, end []byte, res *kvpb.OpResult) ([]*mvccpb.KeyValue, error) {
+func (a *txnResponder) replaced(key, end []byte, res *kvpb.OpResult) ([]*mvccpb.KeyValue, error) {
 	if res.Read != nil {
 		return a.keyValues(res.Read.Items), nil
 	}
@@ -265,13 +265,13 @@ func (a *answer) replaced(key, end []byte, res *kvpb.OpResult) ([]*mvccpb.KeyVal
 }
 
 // all returns those keys of a range at a version that the operations so far have written, or the others.
-func (a *answer) all(key, end []byte, at kv.Version, written bool) ([]*mvccpb.KeyValue, error) {
+func (a *txnResponder) all(key, end []byte, at kv.Version, written bool) ([]*mvccpb.KeyValue, error) {
 	resp, err := a.readRange(&pb.RangeRequest{Key: key, RangeEnd: end}, &view{version: at}, nil)
 	return slices.DeleteFunc(resp.GetKvs(), func(p *mvccpb.KeyValue) bool { return a.done.covers(a.key(p.Key)) != written }), err
 }
 
 // readAfter returns a range as it was after the operations so far. No later operation changes what they wrote.
-func (a *answer) readAfter(r *pb.RangeRequest, res *kvpb.OpResult) (*pb.RangeResponse, error) {
+func (a *txnResponder) readAfter(r *pb.RangeRequest, res *kvpb.OpResult) (*pb.RangeResponse, error) {
 	if res.Read != nil {
 		return responseOf(r, a.keyValues(res.Read.Items)), nil
 	}
@@ -293,7 +293,7 @@ func responseOf(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) *pb.RangeResponse {
 	resp := &pb.RangeResponse{Count: int64(len(kvs))}
 	if !r.CountOnly {
 		resp.Kvs = kvs
-		arrange(r, resp)
+		filterAndSort(r, resp)
 	}
 	return resp
 }

@@ -15,7 +15,7 @@ import (
 // holdRetry is how often a watch looks whether there is room for large changes.
 const holdRetry = 20 * time.Millisecond
 
-// ErrLeft ends a watch whose client has left. There is nobody to send it to.
+// ErrLeft ends a watch whose client has left. The edge sends no error.
 var ErrLeft = errors.New("the client has left")
 
 // Watch returns the changes of some ranges until the client leaves. A token that was revoked ends it.

@@ -23,7 +23,7 @@ func (i *Issued) Handshake(ctx context.Context, conn net.Conn, self Name, dialle
 		now := i.load()
 		s.theirs, s.usage = presented, usage
 		if c.peer, err = now.check(presented, usage, i.now()); err == nil {
-			s.judged.Store(&judgement{by: now, standing: Current})
+			s.judged.Store(&cachedStanding{by: now, standing: Current})
 		}
 		return err
 	})
@@ -77,10 +77,10 @@ type issuedStanding struct {
 	theirs []*x509.Certificate
 	usage  x509.ExtKeyUsage // of theirs
 	since  time.Time        // when both were found to be in time
-	judged atomic.Pointer[judgement]
+	judged atomic.Pointer[cachedStanding]
 }
 
-type judgement struct {
+type cachedStanding struct {
 	by       *credentials
 	standing Standing
 }
@@ -93,7 +93,7 @@ func (s *issuedStanding) standing() Standing {
 	now := s.issued.load()
 	j := s.judged.Load()
 	if j == nil || j.by != now {
-		j = &judgement{now, s.judge(now)}
+		j = &cachedStanding{now, s.evaluate(now)}
 		s.judged.Store(j)
 	}
 	if at := s.issued.now(); j.standing == Current && (at.After(s.mine.NotAfter) || at.After(s.theirs[0].NotAfter)) {
@@ -102,7 +102,7 @@ func (s *issuedStanding) standing() Standing {
 	return j.standing
 }
 
-func (s *issuedStanding) judge(by *credentials) Standing {
+func (s *issuedStanding) evaluate(by *credentials) Standing {
 	if _, err := by.check(s.theirs, s.usage, s.since); err != nil {
 		return Revoked
 	}

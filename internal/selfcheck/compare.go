@@ -195,7 +195,7 @@ func (c *checker) digest(ctx context.Context, req digestRequest) (digest, error)
 	return digest{index, hex.EncodeToString(sum)}, nil
 }
 
-// reachTime sees to it that a shard logs an entry at or after a time, also if it is idle. Only its
+// reachTime makes a shard log an entry at or after a time, also if it is idle. Only its
 // leader does anything.
 func reachTime(ctx context.Context, r *raftnode.Replica, ms int64) {
 	nothing, err := proto.Marshal(&kvpb.Command{Kind: kvpb.CommandKind_COMMAND_SWEEP, Sweep: &kvpb.SweepArgs{MaxItems: 1}})

@@ -53,7 +53,7 @@ type repairer struct {
 	split    map[kv.ShardID]bool // shards whose replicas differed without a majority at their last comparison
 }
 
-// run looks after damage until ctx ends.
+// run repairs damage until ctx ends.
 func (rp *repairer) run(ctx context.Context) {
 	for aside := true; pause.For(ctx, repairEvery); {
 		rp.step()

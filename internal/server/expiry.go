@@ -7,8 +7,8 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// certified are files of certificates that may change.
-type certified interface {
+// certificateFiles are files of certificates that may change.
+type certificateFiles interface {
 	Look()
 	Validities() []pki.Validity
 }
@@ -16,7 +16,7 @@ type certified interface {
 // watchCertificates rereads the files of certificates when they change and reports when they
 // expire. Certificates that nodes mint for themselves are not included: they are renewed
 // automatically.
-func (p *process) watchCertificates(c certified) {
+func (p *process) watchCertificates(c certificateFiles) {
 	p.looks = append(p.looks, c.Look)
 	p.certificates = append(p.certificates, c.Validities)
 }

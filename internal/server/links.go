@@ -22,7 +22,7 @@ func (n *Node) relay() *peer.Relay { return n.mesh.(*peer.Relay) }
 // silent returns how long a node has not answered this one, neither directly nor through another.
 func (n *Node) silent(node kv.NodeID) time.Duration { return n.relay().Silent(node) }
 
-// ailments returns what keeps this node from leading well, for its reports.
-func (n *Node) ailments() (brokenLinks []kv.NodeID, slowDisk time.Duration) {
+// leadershipObstacles returns what keeps this node from leading well, for its reports.
+func (n *Node) leadershipObstacles() (brokenLinks []kv.NodeID, slowDisk time.Duration) {
 	return n.relay().Broken(), n.host.SlowDisk()
 }

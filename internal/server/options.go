@@ -148,7 +148,7 @@ func (n *Node) controlOptions() placement.Options {
 		LearnLevel:     n.learnLevel,
 		Condition:      n.condition,
 		Disk:           n.diskUsed,
-		Ailments:       n.ailments,
+		Ailments:       n.leadershipObstacles,
 		DiskUse:        n.diskUse,
 		Now:            n.world.steady(),
 		Logger:         n.log,

@@ -27,7 +27,7 @@ func (a controlActions) Freeze(ctx context.Context, shard, into kv.ShardID, gene
 	if err != nil {
 		return 0, err
 	}
-	nudge(ctx, r)
+	proposeEmpty(ctx, r)
 	return result.Index, nil
 }
 
@@ -66,7 +66,7 @@ func (a controlActions) Absorb(ctx context.Context, shard kv.ShardID, generation
 	if err != nil {
 		return err
 	}
-	nudge(ctx, r)
+	proposeEmpty(ctx, r)
 	return nil
 }
 

@@ -119,7 +119,7 @@ func (s *shapes) run() {
 		select {
 		case <-s.wake:
 		case now := <-look.C:
-			s.makeMissed(now)
+			s.createMissed(now)
 			continue
 		case <-s.ctx.Done():
 			return
@@ -266,13 +266,13 @@ func (s *shapes) absorbed(right kv.ShardID) error {
 	return s.db.ForgetAbsorbed(right)
 }
 
-// makeMissed creates replicas of children whose splits this node has not seen, because its
+// createMissed creates replicas of children whose splits this node has not seen, because its
 // replica of the parent came by a later snapshot. Like replicas created by a move, they have no
 // state and no configuration, and wait for the child's leader. This is safe: a server in the
 // child's configuration that has neither a record nor a tombstone here has never voted.
-func (s *shapes) makeMissed(now time.Time) {
+func (s *shapes) createMissed(now time.Time) {
 	missing := map[kv.ServerID]time.Time{}
-	for _, d := range s.lacking() {
+	for _, d := range s.missingReplicas() {
 		id := kv.ServerID{Node: s.self, Shard: kv.ShardID(d.Shard), Incarnation: meta.ReplicaOf(d, uint64(s.self)).GetIncarnation()}
 		since, before := s.missed[id]
 		if !before {
@@ -291,9 +291,9 @@ func (s *shapes) makeMissed(now time.Time) {
 	s.missed = missing
 }
 
-// lacking returns the shards that count this node as a member although it has no replica of them.
+// missingReplicas returns the shards that count this node as a member although it has no replica of them.
 // Some are known only to their parent: the first leader was lost before it could report.
-func (s *shapes) lacking() []*kvpb.ShardDescriptor {
+func (s *shapes) missingReplicas() []*kvpb.ShardDescriptor {
 	var out []*kvpb.ShardDescriptor
 	state := s.state()
 	for _, h := range state.Shards() {

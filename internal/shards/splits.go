@@ -109,7 +109,7 @@ func (a controlActions) splitOnce(ctx context.Context, r *raftnode.Replica, m Ma
 	if err != nil {
 		return err
 	}
-	nudge(ctx, r)
+	proposeEmpty(ctx, r)
 	return nil
 }
 
@@ -141,9 +141,9 @@ func childOf(shard kv.ShardID, parents []kv.Member) (*kvpb.ShardDescriptor, []by
 	return &kvpb.ShardDescriptor{Shard: uint64(shard), Replicas: kv.DescribeMembers(members)}, raftnode.EncodeMembers(members)
 }
 
-// nudge proposes a command that changes nothing. It informs followers that the entries before
+// proposeEmpty proposes a command that changes nothing. It informs followers that the entries before
 // it are committed, without waiting for the next write or heartbeat.
-func nudge(ctx context.Context, r *raftnode.Replica) {
+func proposeEmpty(ctx context.Context, r *raftnode.Replica) {
 	data, err := proto.Marshal(&kvpb.Command{Kind: kvpb.CommandKind_COMMAND_SWEEP, Sweep: &kvpb.SweepArgs{MaxItems: 1}})
 	if err == nil {
 		_, _ = r.Propose(ctx, data, 1) // followers also learn it from the next write or heartbeat

@@ -36,7 +36,7 @@ type sweeper struct {
 	retention *retention
 	log       *slog.Logger
 	past      map[kv.ServerID]*pastTimes // of this node's replicas; of run
-	tidier    *tidier
+	tidier    *txnCleaner
 
 	level       func() kv.Level
 	revocations *revocations
@@ -47,7 +47,7 @@ type sweeper struct {
 }
 
 func newSweeper(host *raftnode.Host, r *router.Router, history func() time.Duration, log *slog.Logger) *sweeper {
-	return &sweeper{host: host, retention: &retention{history: history, watched: r.Watched}, log: log, past: map[kv.ServerID]*pastTimes{}, tidier: &tidier{host, r, log}}
+	return &sweeper{host: host, retention: &retention{history: history, watched: r.Watched}, log: log, past: map[kv.ServerID]*pastTimes{}, tidier: &txnCleaner{host, r, log}}
 }
 
 func (s *sweeper) start() {

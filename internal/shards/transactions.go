@@ -28,10 +28,10 @@ const (
 	decisionsAtOnce = 10_000
 )
 
-// tidier removes what transactions over several shards leave in the shards that this node leads:
+// txnCleaner removes what transactions over several shards leave in the shards that this node leads:
 // locks whose coordinator has failed, and decisions whose locks are gone. It has a goroutine of its
 // own beside the sweeps, because it waits for other shards.
-type tidier struct {
+type txnCleaner struct {
 	host   *raftnode.Host
 	router *router.Router
 	log    *slog.Logger
@@ -43,7 +43,7 @@ type oldestLock struct {
 	seen    time.Time
 }
 
-func (t *tidier) run(ctx context.Context) {
+func (t *txnCleaner) run(ctx context.Context) {
 	ticker := time.NewTicker(tidyEvery)
 	defer ticker.Stop()
 	before := map[kv.ServerID]oldestLock{}
@@ -106,7 +106,7 @@ func stuckTransaction(r *raftnode.Replica, m Machine, lookup func([]byte) (*kvpb
 }
 
 // resolve has the router find out what became of the transactions with the oldest locks.
-func (t *tidier) resolve(m Machine) {
+func (t *txnCleaner) resolve(m Machine) {
 	locks, err := m.Locks(locksAtOnce)
 	if err != nil {
 		t.log.Warn("cannot list the locks", "shard", m.Shard(), "err", err)
@@ -116,7 +116,7 @@ func (t *tidier) resolve(m Machine) {
 }
 
 // forget removes the decisions whose locks are gone.
-func (t *tidier) forget(ctx context.Context, r *raftnode.Replica, m Machine) {
+func (t *txnCleaner) forget(ctx context.Context, r *raftnode.Replica, m Machine) {
 	ctx, cancel := context.WithTimeout(ctx, tidyTimeout)
 	defer cancel()
 	decisions, err := m.Decisions(decisionsAtOnce)

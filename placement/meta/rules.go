@@ -19,7 +19,7 @@ type ruleSet struct {
 	stretches []ruleSpan
 }
 
-// ruleSpan says what applies to the keys from start up to the next stretch.
+// ruleSpan is the placement of the keys from start up to the next ruleSpan.
 type ruleSpan struct {
 	start  []byte
 	record *metapb.Rule // with the longest prefix; nil = none

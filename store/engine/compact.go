@@ -37,7 +37,7 @@ func (e *pebbleEngine) Compact(ctx context.Context, start, end []byte) error {
 		}
 		err = e.db.Compact(ctx, bounds[i-1], bounds[i], false)
 	}
-	return mark(err)
+	return asCorrupt(err)
 }
 
 // slices returns ascending keys from start to end with about sliceBytes of tables between them.

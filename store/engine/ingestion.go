@@ -93,7 +93,7 @@ func (in *ingestion) Commit() error {
 	}
 	if len(in.paths) > 0 {
 		if err := in.e.db.Ingest(context.Background(), in.paths); err != nil {
-			return in.fail(mark(err))
+			return in.fail(asCorrupt(err))
 		}
 	}
 	in.done = true

@@ -15,30 +15,30 @@ import (
 
 // Damage that has no other copy stays in its table, and every compaction that includes the table fails.
 // Most tables span many shards, so nearly all compactions would. Pebble cannot be told to leave a table
-// alone, but it chooses the inputs of a compaction by their bounds. So the engine puts a fence on either
+// alone, but it chooses the inputs of a compaction by their bounds. So the engine puts a boundary on either
 // side of the damage:
 //
-//   - An excise of the fence's key, which no user has, splits all tables there. It copies nothing.
-//   - New tables end at a fence.
-//   - Each level gets a table with only the fence's key, because Pebble extends a compaction of level 0
+//   - An excise of the boundary's key, which no user has, splits all tables there. It copies nothing.
+//   - New tables end at a boundary.
+//   - Each level gets a table with only the boundary's key, because Pebble extends a compaction of level 0
 //     up to the next table of the level below. That key is a range key, which reads do not see.
 //
-// No key is removed or hidden. Compactions between the fences still fail.
+// No key is removed or hidden. Compactions between the boundaries still fail.
 const (
-	// isolateLayers is the number of layers in level 0 at which damage is fenced in. A repair from
+	// isolateLayers is the number of layers in level 0 at which damage is enclosed. A repair from
 	// another node is mostly done before.
 	isolateLayers = 2 * l0Compacted
-	// isolateEvery is how often that is repeated while compactions fail: they may have moved the fences'
+	// isolateEvery is how often that is repeated while compactions fail: they may have moved the boundaries'
 	// tables, and the levels change as the database grows.
 	isolateEvery = 5 * time.Second
-	// isolatedMax bounds the damaged parts that get fences.
+	// isolatedMax bounds the damaged parts that get boundaries.
 	isolatedMax = 32
 	// pebbleLevels is the number of Pebble's levels.
 	pebbleLevels = 7
 )
 
-// fences are the keys at which tables are split.
-type fences struct {
+// boundaries are the keys at which tables are split.
+type boundaries struct {
 	keys atomic.Pointer[[][]byte] // ascending; nil if there are none
 
 	mu     sync.Mutex
@@ -46,18 +46,18 @@ type fences struct {
 	set    time.Time // when they were last set
 }
 
-// next returns the first fence above a key, nil if there is none.
-func (f *fences) next(key []byte) []byte {
+// next returns the first boundary above a key, nil if there is none.
+func (f *boundaries) next(key []byte) []byte {
 	if keys := f.keys.Load(); keys != nil {
-		if i := slices.IndexFunc(*keys, func(fence []byte) bool { return bytes.Compare(fence, key) > 0 }); i >= 0 {
+		if i := slices.IndexFunc(*keys, func(boundary []byte) bool { return bytes.Compare(boundary, key) > 0 }); i >= 0 {
 			return (*keys)[i]
 		}
 	}
 	return nil
 }
 
-// around returns the fences of damaged parts.
-func (f *fences) around(damage []Damage) (keys [][]byte) {
+// around returns the boundaries of damaged parts.
+func (f *boundaries) around(damage []Damage) (keys [][]byte) {
 	if f.suffix == "" {
 		f.suffix = rand.Text()
 	}
@@ -72,10 +72,10 @@ func (f *fences) around(damage []Damage) (keys [][]byte) {
 	return slices.CompactFunc(keys, bytes.Equal)
 }
 
-// isolate fences in damage that keeps compactions from succeeding, and removes the fences when there is
+// isolate encloses damage that keeps compactions from succeeding, and removes the boundaries when there is
 // no damage.
 func (e *pebbleEngine) isolate(damage []Damage) error {
-	f := &e.fences
+	f := &e.boundaries
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(damage) == 0 {
@@ -92,21 +92,21 @@ func (e *pebbleEngine) isolate(damage []Damage) error {
 	f.keys.Store(&keys)
 	var err error
 	for _, key := range keys {
-		err = errors.Join(err, e.setFence(key))
+		err = errors.Join(err, e.setBoundary(key))
 	}
 	f.set = time.Now()
 	e.backlog.failed.Store(false)
 	return err
 }
 
-func (e *pebbleEngine) setFence(key []byte) error {
+func (e *pebbleEngine) setBoundary(key []byte) error {
 	span := pebble.KeyRange{Start: key, End: e.after(key)}
 	if err := e.db.Excise(context.Background(), span); err != nil {
 		return err
 	}
 	// Each table goes to the lowest level in use that is above the one before.
 	for range pebbleLevels {
-		stats, err := e.ingestFence(span)
+		stats, err := e.ingestBoundary(span)
 		if err != nil || stats.ApproxIngestedIntoL0Bytes > 0 {
 			return err
 		}
@@ -114,7 +114,7 @@ func (e *pebbleEngine) setFence(key []byte) error {
 	return nil
 }
 
-func (e *pebbleEngine) ingestFence(span pebble.KeyRange) (stats pebble.IngestOperationStats, err error) {
+func (e *pebbleEngine) ingestBoundary(span pebble.KeyRange) (stats pebble.IngestOperationStats, err error) {
 	in := &ingestion{e: e}
 	if err = in.startTable(); err == nil {
 		err = errors.Join(in.w.RangeKeySet(span.Start, span.End, nil, nil), in.finishTable())

@@ -67,7 +67,7 @@ type pebbleEngine struct {
 	pace       *pace
 	backlog    backlog
 	suspects   suspects
-	fences     fences
+	boundaries boundaries
 
 	// One flush is requested at a time, and the callers that wait meanwhile share the next.
 	flushTurn    chan struct{} // holds a value during a flush
@@ -92,7 +92,7 @@ func OpenPebble(o Options) (Engine, error) {
 	e.opts = e.pebbleOptions(o, cache)
 	db, err := pebble.Open(o.Dir, e.opts)
 	if err != nil {
-		return nil, fmt.Errorf("engine: open %s: %w", o.Dir, markOpen(err))
+		return nil, fmt.Errorf("engine: open %s: %w", o.Dir, asCorruptAtOpen(err))
 	}
 	e.db = db
 	e.backlog.layers.Add(e.layers())
@@ -125,7 +125,7 @@ func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Opt
 	opts.Experimental.DisableIngestAsFlushable = func() bool { return true }
 	// Pebble would collect the older versions of each table in memory, in buffers of 256 KiB for each block.
 	opts.Experimental.SpanPolicyFunc = func(start []byte) (pebble.SpanPolicy, []byte, error) {
-		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, e.fences.next(start), nil
+		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, e.boundaries.next(start), nil
 	}
 	for i := range opts.Levels {
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(bloomBitsPerKey)
@@ -173,8 +173,8 @@ func (e *pebbleEngine) listener(log *slog.Logger) *pebble.EventListener {
 	}
 }
 
-// mark wraps errors that mean damaged data with ErrCorrupt.
-func mark(err error) error {
+// asCorrupt wraps errors that mean damaged data with ErrCorrupt.
+func asCorrupt(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -187,16 +187,16 @@ func mark(err error) error {
 	}
 }
 
-// markOpen is mark for the errors of pebble.Open, which does not mark as damage that a file is
+// asCorruptAtOpen is asCorrupt for the errors of pebble.Open, which does not mark as damage that a file is
 // missing, has the wrong size, or cannot be parsed.
-func markOpen(err error) error {
+func asCorruptAtOpen(err error) error {
 	damaged := errors.Is(err, fs.ErrNotExist) || slices.ContainsFunc([]string{
 		"object size mismatch", "unknown to the objstorage provider", "malformed manifest", "pebble/record", "invalid key=value syntax",
 	}, func(text string) bool { return strings.Contains(err.Error(), text) })
 	if damaged {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	return mark(err)
+	return asCorrupt(err)
 }
 
 func emptyDir(fs FS, dir string) error {
@@ -217,7 +217,7 @@ func emptyDir(fs FS, dir string) error {
 
 func (e *pebbleEngine) Get(key []byte) ([]byte, io.Closer, error) {
 	v, c, err := e.db.Get(key)
-	return v, c, mark(err)
+	return v, c, asCorrupt(err)
 }
 
 func (e *pebbleEngine) NewIter(lower, upper []byte) (Iterator, error) {
@@ -257,7 +257,7 @@ func (e *pebbleEngine) flush() error {
 	failure := e.pace.nextFailure()
 	done, err := e.db.AsyncFlush()
 	if err != nil {
-		return mark(err)
+		return asCorrupt(err)
 	}
 	select {
 	case <-done:
@@ -269,10 +269,10 @@ func (e *pebbleEngine) flush() error {
 
 func (e *pebbleEngine) RangeBytes(start, end []byte) (int64, error) {
 	n, err := e.db.EstimateDiskUsage(start, end)
-	return int64(n), mark(err)
+	return int64(n), asCorrupt(err)
 }
 
-func (e *pebbleEngine) Close() error { return mark(e.db.Close()) }
+func (e *pebbleEngine) Close() error { return asCorrupt(e.db.Close()) }
 
 func (e *pebbleEngine) Metrics() Metrics {
 	m := e.db.Metrics()
@@ -299,14 +299,14 @@ type pebbleSnapshot struct{ s *pebble.Snapshot }
 
 func (s pebbleSnapshot) Get(key []byte) ([]byte, io.Closer, error) {
 	v, c, err := s.s.Get(key)
-	return v, c, mark(err)
+	return v, c, asCorrupt(err)
 }
 
 func (s pebbleSnapshot) NewIter(lower, upper []byte) (Iterator, error) {
 	return newIter(s.s, lower, upper)
 }
 
-func (s pebbleSnapshot) Close() error { return mark(s.s.Close()) }
+func (s pebbleSnapshot) Close() error { return asCorrupt(s.s.Close()) }
 
 // pebbleBatch implements Batch. Pebble's setters only fail on a closed or
 // read-only database; the first failure is kept for Commit.
@@ -318,13 +318,13 @@ type pebbleBatch struct {
 
 func (b *pebbleBatch) keep(err error) {
 	if err != nil && b.err == nil {
-		b.err = mark(err)
+		b.err = asCorrupt(err)
 	}
 }
 
 func (b *pebbleBatch) Get(key []byte) ([]byte, io.Closer, error) {
 	v, c, err := b.b.Get(key)
-	return v, c, mark(err)
+	return v, c, asCorrupt(err)
 }
 
 func (b *pebbleBatch) NewIter(lower, upper []byte) (Iterator, error) {
@@ -343,13 +343,13 @@ func (b *pebbleBatch) Commit() error {
 	b.e.awaitCompactions()
 	records, bytes := int(b.b.Count()), b.b.Len()
 	if err := b.b.Commit(pebble.NoSync); err != nil {
-		return mark(err)
+		return asCorrupt(err)
 	}
 	b.e.wrote(records, bytes)
 	return nil
 }
 
-func (b *pebbleBatch) Close() error { return mark(b.b.Close()) }
+func (b *pebbleBatch) Close() error { return asCorrupt(b.b.Close()) }
 
 // iterOpener is what *pebble.DB, *pebble.Snapshot and *pebble.Batch share.
 type iterOpener interface {
@@ -363,26 +363,26 @@ func newIter(from iterOpener, lower, upper []byte) (Iterator, error) {
 	// Without the filters of the last level, each put of a new key would read a block, and cache it.
 	it, err := from.NewIterWithContext(context.Background(), &pebble.IterOptions{LowerBound: lower, UpperBound: upper, UseL6Filters: true})
 	if err != nil {
-		return nil, mark(err)
+		return nil, asCorrupt(err)
 	}
 	return pebbleIter{it}, nil
 }
 
 func (it pebbleIter) Value() ([]byte, error) {
 	v, err := it.Iterator.ValueAndErr()
-	return v, mark(err)
+	return v, asCorrupt(err)
 }
 
 func (it pebbleIter) Clone() (Iterator, error) {
 	c, err := it.Iterator.Clone(pebble.CloneOptions{})
 	if err != nil {
-		return nil, mark(err)
+		return nil, asCorrupt(err)
 	}
 	return pebbleIter{c}, nil
 }
 
-func (it pebbleIter) Error() error { return mark(it.Iterator.Error()) }
-func (it pebbleIter) Close() error { return mark(it.Iterator.Close()) }
+func (it pebbleIter) Error() error { return asCorrupt(it.Iterator.Error()) }
+func (it pebbleIter) Close() error { return asCorrupt(it.Iterator.Close()) }
 
 // logBridge sends Pebble's messages to slog.
 type logBridge struct {

@@ -145,7 +145,7 @@ func (s *suspects) failed(err error) {
 // tables returns the tables by the path of their file. A file has several after an Excise.
 func (e *pebbleEngine) tables() (map[string][]pebble.SSTableInfo, error) {
 	byFile, err := pebblecheck.Tables(e.db, e.opts.FS, e.dir)
-	return byFile, mark(err)
+	return byFile, asCorrupt(err)
 }
 
 func (e *pebbleEngine) Verify(pace func(bytes int) error) error {
@@ -174,7 +174,7 @@ func (e *pebbleEngine) readTable(path string, pace func(bytes int) error, read f
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	return mark(err)
+	return asCorrupt(err)
 }
 
 func unpaced(int) error { return nil }
@@ -302,7 +302,7 @@ func (e *pebbleEngine) Excise(d Damage, with Ingestion) error {
 	span := pebble.KeyRange{Start: d.Start, End: d.End}
 	in, _ := with.(*ingestion)
 	if in == nil || in.last == nil {
-		return mark(e.db.Excise(context.Background(), span))
+		return asCorrupt(e.db.Excise(context.Background(), span))
 	}
 	if in.failure == nil && in.w != nil {
 		in.failure = in.finishTable()
@@ -312,5 +312,5 @@ func (e *pebbleEngine) Excise(d Damage, with Ingestion) error {
 	}
 	_, err := e.db.IngestAndExcise(context.Background(), in.paths, nil, nil, span)
 	in.done = err == nil
-	return mark(err)
+	return asCorrupt(err)
 }

@@ -14,7 +14,7 @@ const quietWithin = 2 * time.Minute
 // lasting has the problems that are true long after their faults.
 var lasting = map[string]bool{
 	"clock-jumped": true, "shard-time-ahead": true, "disk-damaged": true, "node-restarting": true, "node-restored": true,
-	"node-cloned": true, // a restored node whose clock went back, if its witness has restarted too
+	"node-cloned": true, // a restored node whose clock went back, if the node that knew its runs has restarted too
 }
 
 // problems returns what an operator who asks a node is told.

@@ -172,7 +172,7 @@ func (f *feed) add(start, end []byte, through kv.Version) error {
 	return nil
 }
 
-// take takes out the changes that can be returned.
+// take removes and returns the changes that can be returned.
 func (f *feed) take() kv.Changes {
 	f.at = f.sources[0].through
 	for _, s := range f.sources {

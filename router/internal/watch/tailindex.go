@@ -27,7 +27,7 @@ func (x *tailIndex) add(w waitingTail) {
 	x.count++
 }
 
-// take takes out the tails for which due returns true. It looks at all of them.
+// take removes the tails for which due returns true. It looks at all of them.
 func (x *tailIndex) take(due func(*waitingTail) bool) (out []waitingTail) {
 	for prefix := range x.byPrefix {
 		out = x.takeFrom(out, prefix, due)
@@ -35,7 +35,7 @@ func (x *tailIndex) take(due func(*waitingTail) bool) (out []waitingTail) {
 	return out
 }
 
-// takeKey takes out the tails whose ranges contain a key, and that wait for changes.
+// takeKey removes the tails whose ranges contain a key, and that wait for changes.
 func (x *tailIndex) takeKey(key []byte) (out []waitingTail) {
 	for n := range x.lengths {
 		if n <= len(key) {
@@ -47,7 +47,7 @@ func (x *tailIndex) takeKey(key []byte) (out []waitingTail) {
 	return out
 }
 
-// takeOldest takes out the tail that has waited for the removal of a key for the longest time. Its
+// takeOldest removes the tail that has waited for the removal of a key for the longest time. Its
 // request then tries to create the key. The other ones wait at least until a time.
 func (x *tailIndex) takeOldest(key []byte, until time.Time) []waitingTail {
 	var oldest time.Time

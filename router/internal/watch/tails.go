@@ -244,7 +244,7 @@ func (t *Tails) readChangedKeys(shard kv.ShardID, after uint64) (*kvpb.ReadRespo
 	return t.readTail(shard, &kvpb.Tail{Start: whole.Descriptor_.GetStart(), After: after, KeysOnly: true, LimitBytes: kv.ScanBytesMax})
 }
 
-// due takes out the tails that have changes in a view, and those that have waited for long enough. If
+// due removes the tails that have changes in a view, and those that have waited for long enough. If
 // none is left, it removes the shard.
 func (t *Tails) due(shard kv.ShardID, s *tailedShard, view *kvpb.ReadResponse, err error) (due []waitingTail, left int) {
 	t.mu.Lock()
