@@ -2,6 +2,8 @@ package placement
 
 import (
 	"context"
+	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -13,12 +15,16 @@ import (
 	"github.com/quorate-db/quorate/placement/plan"
 )
 
-// assigned returns the replicas that this node has to hold: those of initial shards (P4), and
+// assigned returns the replicas that this node has to create: those of initial shards (P4), and
 // those that moves bring here. The latter have no members, because they wait for the shard's
 // leader to add them.
 func (a *agent) assigned(state *meta.State) []ReplicaSpec {
 	var out []ReplicaSpec
 	for _, h := range state.Shards() {
+		mine := meta.ReplicaOf(h.Initial, uint64(a.self))
+		if mine == nil || a.replicas.Known(kv.ServerID{Node: a.self, Shard: kv.ShardID(h.Initial.Shard), Incarnation: mine.Incarnation}) {
+			continue // without building a spec for each shard at each change of the state
+		}
 		if spec, ok := assignment(h, a.self); ok {
 			out = append(out, spec)
 		}
@@ -32,31 +38,45 @@ func (a *agent) assigned(state *meta.State) []ReplicaSpec {
 			})
 		}
 	}
-	return out
+	return slices.DeleteFunc(out, func(spec ReplicaSpec) bool { return a.replicas.Known(spec.ID) })
 }
+
+// createsAtOnce bounds the replicas that a node creates concurrently. A new cluster may have thousands.
+const createsAtOnce = 64
 
 // createAssigned creates the replicas that are assigned to this node, and reports whether some
 // could not be created.
 func (a *agent) createAssigned(ctx context.Context, state *meta.State, once *onceLog) (pending bool) {
-	for _, spec := range a.assigned(state) {
-		if a.replicas.Known(spec.ID) {
-			continue
+	for batch := range slices.Chunk(a.assigned(state), createsAtOnce) {
+		errs := make([]error, len(batch))
+		var wg sync.WaitGroup
+		for i, spec := range batch {
+			create := func() {
+				stepCtx, cancel := context.WithTimeout(ctx, plan.StepTimeout)
+				defer cancel()
+				errs[i] = a.replicas.Create(stepCtx, spec)
+			}
+			if len(spec.Members) > 0 {
+				wg.Go(create)
+			} else {
+				create() // it would wait for the others anyway
+			}
 		}
-		stepCtx, cancel := context.WithTimeout(ctx, plan.StepTimeout)
-		err := a.replicas.Create(stepCtx, spec)
-		cancel()
+		wg.Wait()
 		if ctx.Err() != nil {
 			return true
 		}
-		subject := "cannot create the replica of shard " + spec.ID.Shard.String()
-		if err != nil {
-			pending = true
-			once.report(subject, err.Error())
-			continue
+		for i, spec := range batch {
+			subject := "cannot create the replica of shard " + spec.ID.Shard.String()
+			if errs[i] != nil {
+				pending = true
+				once.report(subject, errs[i].Error())
+				continue
+			}
+			once.forget(subject)
+			a.reportNow()
+			a.log.Info("created a replica", "shard", uint64(spec.ID.Shard), "members", len(spec.Members))
 		}
-		once.forget(subject)
-		a.reportNow()
-		a.log.Info("created a replica", "shard", uint64(spec.ID.Shard), "members", len(spec.Members))
 	}
 	return pending
 }

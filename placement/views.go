@@ -309,7 +309,7 @@ func (c *Control) Checks() []kv.Check {
 	}
 	missing := 0
 	for _, spec := range a.assigned(state) {
-		if len(spec.Members) > 0 && !a.replicas.Known(spec.ID) {
+		if len(spec.Members) > 0 {
 			missing++
 		}
 	}

@@ -105,7 +105,8 @@ func (c *testCluster) up(id kv.NodeID) {
 			}
 			return newTestMachine(n.disks[r.ID.Shard]), nil
 		},
-		Now: func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
+		MaySleep: func() bool { return true },
+		Now:      func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
 	}
 	if os.Getenv("RAFTNODE_TEST_LOG") != "" {
 		opts.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))

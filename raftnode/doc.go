@@ -33,6 +33,7 @@
 // Messages:
 //
 //	handlers.go                   receive requests; decide on votes
+//	sleep.go                      heartbeats of idle shards (R19)
 //	internal/adapter              run the library; send and batch its requests
 //	internal/wire                 encoding
 //
@@ -48,6 +49,7 @@
 // Failures:
 //
 //	failover.go                   start an election early when the leader is gone
+//	elections.go                  bound the elections that run at once (R20)
 //	stall.go, slowdisk.go, sideline.go
 //	                              disks that hang or are slow (R13)
 //	room.go                       full disks
@@ -120,6 +122,11 @@
 //	    above theirs. If it has led, it first drops the entries that it has proposed and not
 //	    applied. Replicas exchange no messages with a node that has not vouched for theirs.
 //	    (Rule 24)
+//	R19 A leader's link to a follower sleeps when the follower has committed the whole log, or does not
+//	    respond. One message for each pair of nodes then carries the heartbeats. A follower accepts
+//	    such a beat only from its known leader, and it has no other effect than a heartbeat.
+//	R20 A node asks for votes for a bounded number of shards at once: the meta shard at once, then
+//	    shards with waiting requests, then the others in the order in which they asked.
 //
 // # Order of locks
 //

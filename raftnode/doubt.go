@@ -36,7 +36,7 @@ func (h *Host) Doubt() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	e := standing.Event{Kind: standing.BeginDoubt, Doubt: h.doubt.calls.Add(1)}
-	for _, r := range h.replicas {
+	for _, r := range h.replicas.byShard {
 		r.standing.note(e)
 	}
 	h.openDoubtLocked()
@@ -73,7 +73,7 @@ func (h *Host) settleDoubts() {
 		round.Wait()
 		h.mu.Lock()
 		over := time.Since(last) >= doubtLinger && h.doubt.calls.Load() == doubts
-		for _, r := range h.replicas {
+		for _, r := range h.replicas.byShard {
 			over = over && !doubter{r}.unsettled()
 		}
 		h.doubt.open.Store(!over)
@@ -104,7 +104,7 @@ func (d doubter) settle(doubts uint64) {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, r.host.opts.Timing.Election)
 	defer cancel()
-	if _, led := r.Leader(); led {
+	if _, led := r.servingLeader(); led {
 		// Each majority that this replica may have been part of must include one that answers.
 		voters := r.voterIDs()
 		if r.ReadIndex(ctx) == nil && d.learnFloor(ctx, doubts, voters, (len(voters)+1)/2) {
@@ -247,7 +247,7 @@ func (h *Host) vouchedBy(node kv.NodeID) error {
 
 // problem returns the problem of a replica in doubt that has no leader, nil for any other.
 func (d doubter) problem() *kv.Problem {
-	if _, led := d.r.Leader(); led || !d.r.standing.get().InDoubt() || !d.r.host.Doubting() {
+	if _, led := d.r.servingLeader(); led || !d.r.standing.get().InDoubt() || !d.r.host.Doubting() {
 		return nil
 	}
 	return &kv.Problem{Code: "log-cut-short", Severity: kv.SeverityWarning,

@@ -13,6 +13,7 @@ func withShard(id kv.ServerID, e *kv.Error) *kv.Error {
 
 // errNotLeader is the answer of a replica that does not lead.
 func (r *Replica) errNotLeader() *kv.Error {
+	r.host.shared.elections.hurry(&r.turn)
 	e := withShard(r.id, kv.Errorf(kv.CodeNotLeader, kv.OutcomeNotApplied, "replica %s does not lead its shard", r.id))
 	if leader, ok := r.leader(); ok && leader != r.id {
 		e.Leader = leader.Node

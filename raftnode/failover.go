@@ -30,17 +30,34 @@ func (h *Host) silent(node kv.NodeID) { h.replaceLeadersOn(node, h.opts.Timing.H
 // replaceLeadersOn has the replicas stand that follow a leader on a node, and have not heard from it for
 // at least quiet.
 func (h *Host) replaceLeadersOn(node kv.NodeID, quiet time.Duration) {
-	for _, r := range h.Replicas() {
+	orphans := 0
+	all := h.sorted()
+	for _, r := range all {
+		if leader, _ := r.leader(); leader.Node == node {
+			orphans++
+		}
+	}
+	// The first in rank may have to wait for its turn, so the others wait longer, too.
+	stagger := electionStagger * time.Duration(1+2*orphans/electionsMax)
+	candidates := 0
+	for _, r := range all {
 		leader, ok := r.leader()
-		if !ok || leader.Node != node || leader == r.id {
+		inst := r.inst.Load()
+		if !ok || leader.Node != node || leader == r.id || inst == nil {
 			continue
 		}
-		inst := r.inst.Load()
-		if rank, ok := r.rank(leader); ok && inst != nil && time.Since(inst.LastContact()) >= quiet {
+		heard, _ := inst.LastContact()
+		if rank, ok := r.rank(leader); ok && time.Since(heard) >= quiet {
 			term := inst.Term()
-			stagger := electionStagger + r.farthestVoter(node)
-			h.later(time.Duration(rank)*stagger+rand.N(electionJitter), func() { r.standEarly(leader, term) })
+			candidates++
+			h.later(time.Duration(rank)*(stagger+r.farthestVoter(node))+rand.N(electionJitter), func() { r.standEarly(leader, term) })
 		}
+	}
+	if candidates == 0 {
+		return
+	}
+	if ok, _ := h.shared.repeats.Allow(node.String(), time.Now()); ok {
+		h.log.Info("a node is gone; its shards elect new leaders", "peer", node, "shards", candidates)
 	}
 }
 
@@ -81,16 +98,16 @@ func (h *Host) later(d time.Duration, f func()) {
 	h.timers[t] = struct{}{}
 }
 
-// standEarly starts an election unless another leader is known or another candidate has stood
-// since gone led in term; at most once in an election timeout.
+// standEarly starts an election when its turn has come, unless another leader is known or another
+// candidate has stood since gone led in term; at most once in an election timeout.
 func (r *Replica) standEarly(gone kv.ServerID, term uint64) {
 	inst := r.inst.Load()
-	leader, ok := r.leader()
-	if inst == nil || ok && leader != gone || r.standing.mute() || inst.Term() != term {
-		return
+	vacant := func() bool {
+		leader, ok := r.leader()
+		return inst != nil && (!ok || leader == gone) && !r.standing.mute() && inst.Term() == term
 	}
-	if r.host.SlowDisk() > 0 {
-		return // the next in turn stands
+	if !vacant() || r.host.SlowDisk() > 0 { // then the next in rank stands
+		return
 	}
 	now := time.Now()
 	r.mu.Lock()
@@ -102,8 +119,16 @@ func (r *Replica) standEarly(gone kv.ServerID, term uint64) {
 	if recent {
 		return
 	}
-	r.log.Info("the leader is gone; standing for election", "leader", gone.Node)
-	inst.TimeoutNow()
+	select {
+	case <-r.host.shared.elections.join(&r.turn, r.id.Shard):
+	case <-r.ctx.Done():
+	}
+	if r.ctx.Err() == nil && vacant() {
+		r.log.Debug("the leader is gone; standing for election", "leader", gone.Node)
+		inst.TimeoutNow()
+	} else if inst.Role() == kv.RoleFollower {
+		r.host.shared.elections.leave(&r.turn)
+	}
 }
 
 // Stand has the replica start an election at once, as if its leader's process had

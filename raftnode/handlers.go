@@ -15,6 +15,7 @@ import (
 func (h *Host) handle() {
 	for method, handler := range map[peer.Method]peer.Handler{
 		peer.MethodTerms:         h.handleProbes,
+		wire.MethodBeats:         h.handleBeats,
 		peer.MethodClock:         h.handleClock,
 		peer.MethodRepair:        h.handleRepair,
 		peer.MethodLogEnd:        h.addressed((*Replica).handleLogEnd),
@@ -47,17 +48,7 @@ func (h *Host) addressed(handler replicaHandler) peer.Handler {
 			reply(nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "malformed message from node %s", from))
 			return
 		}
-		r, ok := h.Replica(e.To.Shard)
-		if ended := h.opts.Ended; ended != nil && ended(e.To.Shard) {
-			// The sender may not know it yet, and gives up.
-			reply(nil, kv.Errorf(kv.CodeNotFound, kv.OutcomeNotApplied, "shard %s was replaced by another one", e.To.Shard))
-			return
-		}
-		if !ok || r.id != e.To {
-			reply(nil, kv.Errorf(kv.CodeNoReplica, kv.OutcomeNotApplied, "node %s does not hold %s", h.opts.Node, e.To))
-			return
-		}
-		err := r.mayTalkTo(from)
+		r, err := h.addressee(e)
 		if err == nil {
 			err = handler(r, e, in, reply)
 		}
@@ -65,6 +56,19 @@ func (h *Host) addressed(handler replicaHandler) peer.Handler {
 			reply(nil, kv.AsError(err))
 		}
 	}
+}
+
+// addressee returns the replica that may receive a message.
+func (h *Host) addressee(e wire.Envelope) (*Replica, error) {
+	if ended := h.opts.Ended; ended != nil && ended(e.To.Shard) {
+		// The sender may not know it yet, and gives up.
+		return nil, kv.Errorf(kv.CodeNotFound, kv.OutcomeNotApplied, "shard %s was replaced by another one", e.To.Shard)
+	}
+	r, ok := h.Replica(e.To.Shard)
+	if !ok || r.id != e.To {
+		return nil, kv.Errorf(kv.CodeNoReplica, kv.OutcomeNotApplied, "node %s does not hold %s", h.opts.Node, e.To)
+	}
+	return r, r.mayTalkTo(e.From.Node)
 }
 
 func malformed(err error) error { return kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "%w", err) }

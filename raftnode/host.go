@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/quorate-db/quorate/kv"
@@ -30,7 +31,7 @@ type Host struct {
 	opts   Options
 	log    *slog.Logger
 	prober *prober
-	gather *adapter.Gatherer
+	shared sharedByInstances
 	clocks clocks
 	stages *semaphore.Weighted // snapshots that are being received
 	marks  *marks
@@ -41,16 +42,25 @@ type Host struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // the host's own goroutines
 
-	changes *semaphore.Weighted // Create and Destroy, one at a time
-	leaving atomic.Bool         // HandOver was called
+	changes changeLock
+	leaving atomic.Bool // HandOver was called
 	doubt   hostDoubt
 
 	mu       sync.Mutex
 	closing  bool
-	replicas map[kv.ShardID]*Replica
+	replicas replicaSet
 	timers   map[*time.Timer]struct{} // elections that are about to be started
 	// incomplete has the replicas that have a record, and that Create could not start.
 	incomplete map[kv.ServerID]bool
+}
+
+// sharedByInstances is what the instances of a host's replicas have in common.
+type sharedByInstances struct {
+	gather    *adapter.Gatherer
+	beats     *adapter.Beats
+	repeats   adapter.Repeats
+	elections elections
+	stopped   chan struct{} // closed when the instances need no more heartbeats
 }
 
 // Open starts every replica that has a record, and registers the mesh's handlers. A replica
@@ -64,14 +74,16 @@ func Open(ctx context.Context, opts Options) (*Host, error) {
 		opts:     opts,
 		log:      opts.Logger.With("node", opts.Node.String()),
 		prober:   &prober{mesh: opts.Mesh, timeout: opts.Timing.Heartbeat / 4, vouched: opts.Vouched, peers: map[kv.NodeID]*probeQueue{}},
-		gather:   adapter.NewGatherer(opts.Mesh, opts.Timing.Heartbeat/2),
 		clocks:   clocks{samples: map[kv.NodeID]clockSample{}},
 		stages:   semaphore.NewWeighted(stagesMax),
-		changes:  semaphore.NewWeighted(1),
+		changes:  changeLock{slots: semaphore.NewWeighted(createsMax), shards: map[kv.ShardID]bool{}},
 		logs:     newLogBudget(opts.LogBudget),
-		replicas: map[kv.ShardID]*Replica{}, incomplete: map[kv.ServerID]bool{},
+		replicas: replicaSet{byShard: map[kv.ShardID]*Replica{}}, incomplete: map[kv.ServerID]bool{},
 		timers: map[*time.Timer]struct{}{},
 	}
+	h.shared.elections.timeout, h.shared.stopped = opts.Timing.Election, make(chan struct{})
+	h.shared.gather = adapter.NewGatherer(opts.Mesh, opts.Timing.Heartbeat/2)
+	h.shared.beats = adapter.NewBeats(opts.Mesh, opts.Timing.Heartbeat, opts.MaySleep)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	records, err := opts.Logs.Records()
 	if err != nil {
@@ -87,6 +99,7 @@ func Open(ctx context.Context, opts Options) (*Host, error) {
 		return nil, fmt.Errorf("raftnode: %w", err)
 	}
 	h.wg.Go(func() { h.marks.run(h.ctx) })
+	h.wg.Go(h.keepBeating)
 	opened, err := h.openAll(records)
 	for _, r := range opened {
 		err = errors.Join(err, h.launch(r))
@@ -165,6 +178,7 @@ func (h *Host) start(record Record) error {
 			return errors.Join(fmt.Errorf("write the state of %s to disk: %w", record.ID, err), r.store.close())
 		}
 	}
+	r.yieldUntil = time.Now().Add(h.yieldTime(record))
 	return h.launch(r)
 }
 
@@ -203,7 +217,7 @@ func (h *Host) launch(r *Replica) error {
 		h.mu.Unlock()
 		return errors.Join(errHostClosing(h.opts.Node), r.store.close())
 	}
-	h.replicas[r.id.Shard] = r
+	h.replicas.byShard[r.id.Shard], h.replicas.sorted = r, nil
 	h.doubtLateLocked(r, empty)
 	h.mu.Unlock()
 	go r.supervise()
@@ -228,7 +242,7 @@ func (h *Host) newReplica(record Record, machine StateMachine, store LogStore) *
 	r.proposer.queue.wake = make(chan struct{}, 1)
 	r.proposer.turn = make(chan struct{}, 1)
 	r.reader.r, r.proposer.r, r.repair.r = r, r, r
-	r.transfers.change = semaphore.NewWeighted(1)
+	r.transfers.change = semaphore.NewWeighted(createsMax)
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
 	r.supervisorDone = make(chan struct{})
 	r.ended = make(chan struct{})
@@ -251,11 +265,13 @@ func (h *Host) Close(ctx context.Context) error {
 	}
 	h.mu.Unlock()
 	h.cancel()
+	stop := sync.OnceFunc(func() { close(h.shared.stopped) })
+	defer stop()
 	// Acquire fails if ctx has ended, but the replicas must be told to stop even then.
-	if !h.changes.TryAcquire(1) && h.changes.Acquire(ctx, 1) != nil { // a Create or Destroy is under way
+	if !h.changes.slots.TryAcquire(createsMax) && h.changes.slots.Acquire(ctx, createsMax) != nil { // a Create or Destroy is under way
 		return fmt.Errorf("close node %s: %w", h.opts.Node, context.Cause(ctx))
 	}
-	defer h.changes.Release(1)
+	defer h.changes.slots.Release(createsMax)
 	h.HandOver(ctx)
 	all := h.Replicas()
 	errs := make([]error, len(all))
@@ -264,29 +280,32 @@ func (h *Host) Close(ctx context.Context) error {
 		wg.Go(func() { errs[i] = r.close(ctx) })
 	}
 	wg.Wait()
-	h.gather.Close()
+	h.shared.gather.Close()
+	stop()
 	h.wg.Wait()
 	h.marks.save()
 	return errors.Join(errs...)
 }
 
 // HandOver moves leadership away from this node, so that its shards go on without
-// waiting for an election. It takes as long as the slowest transfer. From now on, this node
+// waiting for an election. From now on, this node
 // refuses leadership that others hand to it.
 func (h *Host) HandOver(ctx context.Context) {
 	h.leaving.Store(true)
-	var wg sync.WaitGroup
+	var transfers errgroup.Group
+	transfers.SetLimit(electionsMax)
 	for _, r := range h.Replicas() {
 		if _, _, leads := r.leading(); !leads || voters(r.members()) < 2 {
 			continue
 		}
-		wg.Go(func() {
+		transfers.Go(func() error {
 			if err := r.Transfer(ctx, kv.ServerID{}); err != nil {
-				r.log.Info("could not hand leadership over", "err", err)
+				r.logSeldom("could not hand leadership over", "err", err)
 			}
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = transfers.Wait() // no errors
 }
 
 // run reads the clocks of peers and starts repairs until the host closes.

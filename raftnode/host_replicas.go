@@ -4,10 +4,19 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/quorate-db/quorate/kv"
 )
+
+// replicaSet is a host's replicas. Host.mu guards it.
+type replicaSet struct {
+	byShard map[kv.ShardID]*Replica
+	sorted  []*Replica // nil after a change
+}
 
 // Create creates and starts a replica. It refuses (kv.CodeConflict) if this node has or had a
 // replica of the shard with the same or a higher incarnation, so a server id is never used
@@ -17,10 +26,11 @@ func (h *Host) Create(ctx context.Context, record Record) error {
 	if err := record.validate(h.opts.Node); err != nil {
 		return kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "create a replica: %w", err)
 	}
-	if err := h.changes.Acquire(ctx, 1); err != nil {
-		return h.errChanging(record.ID.Shard, err)
+	unlock, err := h.lockChange(ctx, record.ID.Shard, len(record.Members) > 0)
+	if err != nil {
+		return err
 	}
-	defer h.changes.Release(1)
+	defer unlock()
 	if h.ctx.Err() != nil {
 		return errHostClosing(h.opts.Node)
 	}
@@ -78,6 +88,11 @@ func (h *Host) Incomplete(id kv.ServerID) bool {
 }
 
 func (h *Host) recordOf(shard kv.ShardID) (StoredRecord, bool, error) {
+	if logs, ok := h.opts.Logs.(*NodeLogs); ok {
+		if _, known := logs.MaxIncarnation(shard); !known {
+			return StoredRecord{}, false, nil // without copying thousands of records
+		}
+	}
 	records, err := h.opts.Logs.Records()
 	at := slices.IndexFunc(records, func(r StoredRecord) bool { return r.ID.Shard == shard })
 	if err != nil || at < 0 {
@@ -92,10 +107,11 @@ func (h *Host) recordOf(shard kv.ShardID) (StoredRecord, bool, error) {
 // replicas). It is no error if the replica does not exist, or if another incarnation does.
 // After an error, Destroy must be repeated.
 func (h *Host) Destroy(ctx context.Context, id kv.ServerID) error {
-	if err := h.changes.Acquire(ctx, 1); err != nil {
-		return h.errChanging(id.Shard, err)
+	unlock, err := h.lockChange(ctx, id.Shard, false)
+	if err != nil {
+		return err
 	}
-	defer h.changes.Release(1)
+	defer unlock()
 	stored, exists, err := h.recordOf(id.Shard)
 	if err != nil {
 		return fmt.Errorf("destroy %s: %w", id, err)
@@ -114,7 +130,8 @@ func (h *Host) Destroy(ctx context.Context, id kv.ServerID) error {
 		}
 	}
 	h.mu.Lock()
-	delete(h.replicas, id.Shard)
+	delete(h.replicas.byShard, id.Shard)
+	h.replicas.sorted = nil
 	delete(h.incomplete, id)
 	h.mu.Unlock()
 	h.marks.change(id, func(k *mark) { *k = destroyedNow() })
@@ -132,6 +149,41 @@ func (h *Host) Destroy(ctx context.Context, id kv.ServerID) error {
 	return nil
 }
 
+// createsMax bounds the initial replicas that are created at once. They share their flushes.
+const createsMax = 64
+
+// changeLock orders the creation and destruction of replicas.
+type changeLock struct {
+	slots  *semaphore.Weighted
+	shards map[kv.ShardID]bool // those that are changing; Host.mu guards it
+}
+
+// lockChange admits one Create or Destroy at a time. Only initial replicas of different shards, which
+// depend on no other state, are created concurrently.
+func (h *Host) lockChange(ctx context.Context, shard kv.ShardID, initial bool) (unlock func(), err error) {
+	weight := int64(createsMax)
+	if initial {
+		weight = 1
+	}
+	if err := h.changes.slots.Acquire(ctx, weight); err != nil {
+		return nil, h.errChanging(shard, err)
+	}
+	h.mu.Lock()
+	busy := h.changes.shards[shard]
+	h.changes.shards[shard] = true
+	h.mu.Unlock()
+	if busy {
+		h.changes.slots.Release(weight)
+		return h.lockChange(ctx, shard, false)
+	}
+	return func() {
+		h.mu.Lock()
+		delete(h.changes.shards, shard)
+		h.mu.Unlock()
+		h.changes.slots.Release(weight)
+	}, nil
+}
+
 func (h *Host) errChanging(shard kv.ShardID, err error) *kv.Error {
 	e := kv.Errorf(kv.CodeTimeout, kv.OutcomeNotApplied, "node %s: another replica is being made or destroyed: %w", h.opts.Node, err)
 	e.Shard = shard
@@ -142,18 +194,20 @@ func (h *Host) errChanging(shard kv.ShardID, err error) *kv.Error {
 func (h *Host) Replica(shard kv.ShardID) (*Replica, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r, ok := h.replicas[shard]
+	r, ok := h.replicas.byShard[shard]
 	return r, ok
 }
 
 // Replicas returns all replicas, ordered by shard.
-func (h *Host) Replicas() []*Replica {
+func (h *Host) Replicas() []*Replica { return slices.Clone(h.sorted()) }
+
+// sorted is Replicas for callers that do not change the result.
+func (h *Host) sorted() []*Replica {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	all := make([]*Replica, 0, len(h.replicas))
-	for _, r := range h.replicas {
-		all = append(all, r)
+	if h.replicas.sorted == nil {
+		h.replicas.sorted = slices.AppendSeq(make([]*Replica, 0, len(h.replicas.byShard)), maps.Values(h.replicas.byShard))
+		slices.SortFunc(h.replicas.sorted, func(a, b *Replica) int { return cmp.Compare(a.id.Shard, b.id.Shard) })
 	}
-	slices.SortFunc(all, func(a, b *Replica) int { return cmp.Compare(a.id.Shard, b.id.Shard) })
-	return all
+	return h.replicas.sorted
 }

@@ -44,6 +44,9 @@ type Options struct {
 	// Vouched reports whether replicas may exchange messages with those of another node (R18). It must be
 	// cheap. If it is nil, they may.
 	Vouched func(kv.NodeID) bool
+	// MaySleep reports whether idle shards may sleep (R19), which all nodes must know. It must be cheap. If it
+	// is nil, they do not.
+	MaySleep func() bool
 	// Now is the wall clock; nil is time.Now.
 	Now    func() time.Time
 	Timing Timing

@@ -31,6 +31,10 @@ func (o owner) MayCampaign(term uint64, preVote bool) error {
 	return o.r.refusal(o.r.standing.get().MayCampaignIn(term))
 }
 
+func (o owner) ElectionTurn() <-chan struct{} {
+	return o.r.host.shared.elections.join(&o.r.turn, o.r.id.Shard)
+}
+
 func (o owner) RoleChanged() {
 	select {
 	case o.r.roleChanged <- struct{}{}:

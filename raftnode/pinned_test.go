@@ -24,6 +24,7 @@ func TestFormatsArePinned(t *testing.T) {
 		piece.encode(testEnvelope),
 		chunkAnswer{status: 1, term: 2, offset: 3}.encode(),
 	))
+	pinned.Bytes(t, "beats", wire.Format, wire.AppendBeat([]byte{wire.Format}, wire.Beat{Envelope: testEnvelope, Term: 7, Index: 44}))
 	known := marks{number: 9, all: map[kv.ServerID]mark{testEnvelope.From: {end: position{term: 7, index: 44}, voted: 8, destroyed: 5}}}
 	pinned.Bytes(t, "marks", int(marksMagic[len(marksMagic)-1]-'0'), known.encodeLocked())
 }

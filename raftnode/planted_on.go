@@ -79,7 +79,9 @@ func plantHandler(h *Host, method peer.Method, handler peer.Handler) peer.Handle
 				r.fresh.note(readAnswer{asked: time.Now()})
 			}
 		case planted.On(planted.StallIgnored) && method == peer.MethodTerms:
-			h.disk.forget() // so that no node appears faster than another
+			h.disk.mu.Lock()
+			h.disk.ended = time.Time{} // its speed is unknown, so it is not faster than another
+			h.disk.mu.Unlock()
 		}
 		handler(from, req, reply)
 	}

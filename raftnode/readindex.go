@@ -74,6 +74,7 @@ func (r *Replica) ReadIndex(ctx context.Context) error {
 		if r.ctx.Err() != nil {
 			return readError(r.errStopped())
 		}
+		r.host.shared.elections.hurry(&r.turn)
 		sidelined := r.sideline.next()
 		if err := r.refusal(r.standing.get().MayRead(facts{r})); err != nil {
 			return readError(err)

@@ -178,7 +178,7 @@ func (x *repair) yieldToHealthy() (found bool) {
 func (x *repair) fetchState(impatient bool) (found bool) {
 	r := x.r
 	var nodes []kv.NodeID
-	if leader, ok := r.Leader(); ok {
+	if leader, ok := r.servingLeader(); ok {
 		nodes = append(nodes, leader)
 	} else if r.inst.Load() == nil && r.host.opts.Peers != nil {
 		nodes = r.host.opts.Peers() // without a state, it may know no members

@@ -59,6 +59,7 @@ type supervisor struct {
 	roleChanged    chan struct{}     // holds one after a change of role or leader
 	jobs           chan func()       // run by the supervisor between other work
 	leaving        *adapter.Instance // did not stop in time; owned by the supervisor, and later by close
+	yieldUntil     time.Time         // see Host.yieldTime; set before the supervisor starts
 	checked        bool              // checkLog was called; owned by the supervisor
 }
 
@@ -73,6 +74,9 @@ type state struct {
 	appliedConfig atomic.Pointer[appliedConfig]
 	received      atomic.Int64             // bytes of the snapshot that is being received
 	logBegan      atomic.Pointer[position] // where its log ended at the start; nil until that is known
+
+	turn      atomic.Pointer[turn] // in the host's elections; nil if it has none
+	unparking atomic.Bool          // see checkParked
 
 	sinceSnapshot atomic.Int64 // entries that were applied
 	transfers     transfers
@@ -145,6 +149,9 @@ func (r *Replica) runInstance() {
 	if err != nil {
 		r.fail(replicaFailed, err)
 		return
+	}
+	if time.Now().Before(r.yieldUntil) {
+		inst.Yield(r.yieldUntil)
 	}
 	r.inst.Store(inst)
 	r.noticeLeadership()
@@ -220,6 +227,22 @@ func (r *Replica) giveUp(why error) {
 	r.wake()
 }
 
+// logSeldom logs an event that may happen to thousands of shards at once. Repeats within a few seconds are
+// counted, and logged only for debugging. The meta shard's are always logged.
+func (r *Replica) logSeldom(msg string, args ...any) {
+	if r.id.Shard != kv.MetaShard {
+		ok, suppressed := r.host.shared.repeats.Allow(msg, time.Now())
+		if !ok {
+			r.log.Debug(msg, args...)
+			return
+		}
+		if suppressed > 0 {
+			args = append(args, "suppressed", suppressed)
+		}
+	}
+	r.log.Info(msg, args...)
+}
+
 // wake makes waiting proposals and reads check the state again.
 func (r *Replica) wake() {
 	r.proposer.queue.signal()
@@ -234,8 +257,15 @@ func (r *Replica) leader() (kv.ServerID, bool) {
 	return kv.ServerID{}, false
 }
 
-// Leader returns the node that leads the shard as far as this replica knows.
+// Leader returns the node that leads the shard as far as this replica knows. The call counts as a waiting
+// request: if the replica is to stand for election, it goes ahead of idle shards.
 func (r *Replica) Leader() (kv.NodeID, bool) {
+	r.host.shared.elections.hurry(&r.turn)
+	return r.servingLeader()
+}
+
+// servingLeader is Leader for callers that serve no request.
+func (r *Replica) servingLeader() (kv.NodeID, bool) {
 	id, ok := r.leader()
 	if !ok || r.sidelined() {
 		return 0, false
@@ -279,8 +309,11 @@ func (r *Replica) noticeLeadership() {
 	if now == before {
 		return
 	}
+	if inst == nil || !leads && now.leader != (kv.ServerID{}) { // a winner keeps its turn until it is ready
+		r.host.shared.elections.leave(&r.turn)
+	}
 	if leads && (before.leader != r.id || before.term != term) {
-		r.log.Info("leads its shard", "term", term)
+		r.logSeldom("leads its shard", "term", term)
 		r.standing.note(standing.Event{Kind: standing.Lead, Term: term})
 		r.startTerm(inst, term)
 	}
@@ -337,6 +370,7 @@ func (r *Replica) tryStartTerm(inst *adapter.Instance, term uint64) bool {
 	}
 	r.log.Debug("the first entry of this leader's term is applied", "term", term)
 	r.becomeReady(term)
+	r.host.shared.elections.leave(&r.turn)
 	r.wake()
 	return true
 }
@@ -392,6 +426,7 @@ func (r *Replica) close(ctx context.Context) error {
 	err := r.stopInstanceBy(ctx)
 	r.proposer.queue.failAll(r.errStopped())
 	r.reader.stop()
+	r.host.shared.elections.leave(&r.turn)
 	if err != nil {
 		return err // its goroutines may still use the log
 	}

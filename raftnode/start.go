@@ -27,9 +27,10 @@ func (r *Replica) startInstance() (*adapter.Instance, error) {
 			return nil, err
 		}
 	}
-	o, t := owner{r, r.snaps}, r.host.opts.Timing
+	o, t, shared := owner{r, r.snaps}, r.host.opts.Timing, &r.host.shared
 	return adapter.Start(adapter.Options{
-		ID: r.id, Replica: o, Machine: o, Log: s.Log, Mesh: r.host.opts.Mesh, Gather: r.host.gather, Logger: r.log,
+		ID: r.id, Replica: o, Machine: o, Log: s.Log, Mesh: r.host.opts.Mesh, Logger: r.log,
+		Gather: shared.gather, Beats: shared.beats, Repeats: &shared.repeats,
 		Heartbeat: t.Heartbeat, Election: t.Election, Lease: t.Lease, Commit: t.Commit, Append: t.Append,
 	})
 }

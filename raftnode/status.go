@@ -29,7 +29,7 @@ func (r *Replica) Status() kv.ReplicaStatus {
 	s.LastIndex = inst.LastIndex()
 	s.CommitIndex = inst.CommitIndex()
 	aside := r.sidelined() // then the log may be out of reach
-	if s.Leader, _ = r.Leader(); s.Leader == 0 && !aside {
+	if s.Leader, _ = r.servingLeader(); s.Leader == 0 && !aside {
 		if end, err := r.store.positionAt(s.LastIndex); err == nil {
 			s.LastTerm = end.term
 		}

@@ -151,6 +151,7 @@ func messages(e wire.Envelope) map[peer.Method][]byte {
 		peer.MethodReadIndex:     append(e.Append(nil), 1),
 		peer.MethodSnapshotChunk: c.encode(e),
 		peer.MethodTerms:         {wire.Format, 1, 2, 1},
+		wire.MethodBeats:         wire.AppendBeat([]byte{wire.Format}, wire.Beat{Envelope: e, Term: 1, Index: 1}),
 		peer.MethodClock:         {wire.Format},
 	}
 }
@@ -206,7 +207,7 @@ func TestForgedSender(t *testing.T) {
 		defer stranger.Close()
 		e := wire.Envelope{From: c.replica(l.id.Node%3 + 1).id, To: l.id}
 		for m, req := range messages(e) {
-			if m == peer.MethodTerms || m == peer.MethodClock {
+			if m == peer.MethodTerms || m == peer.MethodClock || m == wire.MethodBeats {
 				continue // not from a replica
 			}
 			ctx, cancel := within(time.Second)

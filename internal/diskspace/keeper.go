@@ -19,6 +19,9 @@ import (
 const (
 	// reclaimEvery is how often a node measures its data and frees the space of deleted data.
 	reclaimEvery = 3 * time.Second
+	// Measuring takes time for each replica. While the disk has room, a node skips one round for each
+	// replicasPerRound replicas.
+	replicasPerRound = 128
 	// A node with a full disk says so to the others every announceEvery. They believe it for
 	// announceValid.
 	announceEvery = 500 * time.Millisecond
@@ -59,7 +62,15 @@ func (k *Keeper) Start(host *raftnode.Host, mesh peer.Mesh) {
 	var ctx context.Context
 	ctx, k.cancel = context.WithCancel(context.Background())
 	reclaimer := store.NewReclaimer(k.db)
-	k.wg.Go(func() { every(ctx, reclaimEvery, func() { k.reclaim(ctx, reclaimer) }) })
+	skipped := 0
+	k.wg.Go(func() {
+		every(ctx, reclaimEvery, func() {
+			if skipped++; skipped > len(host.Replicas())/replicasPerRound || k.reserve.current().level >= levelLow {
+				skipped = 0
+				k.reclaim(ctx, reclaimer)
+			}
+		})
+	})
 	k.wg.Go(func() { every(ctx, announceEvery, func() { k.announce(host, mesh) }) })
 }
 

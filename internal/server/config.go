@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
@@ -66,8 +67,11 @@ type Address struct {
 	Advertise string // host:port; "" = Listen
 }
 
-// InitialShardsMax is the largest number of shards that a new cluster may start with.
+// InitialShardsMax is bounds InitialShards.Count. Split points can make more shards.
 const InitialShardsMax = 1000
+
+// splitPointBytesMax lets the initial shards fit one command, which has each point twice.
+const splitPointBytesMax = kv.CommandBytesMax * 3 / 8
 
 // InitialShards is how a new cluster cuts the key space. It has no effect on a
 // cluster that exists.
@@ -173,6 +177,9 @@ func (c Config) Validate() error {
 		if point == "" || len(point) > kv.KeyBytesMax || i > 0 && point <= c.Initial.SplitPoints[i-1] {
 			errs = append(errs, fmt.Errorf("--split-points: %q: want ascending keys of 1 to %d bytes", point, kv.KeyBytesMax))
 		}
+	}
+	if n := len(strings.Join(c.Initial.SplitPoints, "")); n > splitPointBytesMax {
+		errs = append(errs, fmt.Errorf("--split-points: %d bytes together: want at most %d", n, splitPointBytesMax))
 	}
 	errs = append(errs, c.Auth.validate())
 	if c.Memory < MemoryMin {

@@ -32,6 +32,7 @@ func TestConfigRefuses(t *testing.T) {
 		"--expect":           func(c *Config) { c.Expect = 3 },
 		"replication_factor": func(c *Config) { c.Cluster.ReplicationFactor = 8 },
 		"--shards":           func(c *Config) { c.Initial.Count = -1 },
+		"bytes together":     func(c *Config) { c.Initial.SplitPoints = []string{strings.Repeat("a", splitPointBytesMax+1)} },
 		"--split-points":     func(c *Config) { c.Initial.SplitPoints = []string{"b", "a"} },
 	}
 	for want, spoil := range cases {

@@ -60,6 +60,7 @@ func (n *Node) hostOptions() raftnode.Options {
 			}
 			return n.db.DropReplica(id.Shard)
 		},
+		MaySleep:     func() bool { return n.Level() >= kv.Level4 },
 		Ended:        func(shard kv.ShardID) bool { return n.machine.State().Retired(shard) != nil },
 		SnapshotRate: n.shards.SnapshotRate(),
 		Room:         n.reserve.ForEntries,

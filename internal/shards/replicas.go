@@ -52,7 +52,7 @@ func (c controlReplicas) States() []placement.ReplicaState {
 			s.Descriptor, s.Bytes, s.Keys = m.Descriptor(), stats.Bytes, stats.Keys
 			s.Reads, s.Writes = c.loads.Served(m.Shard())
 			s.FrozenIndex, s.FrozenInto = m.Frozen()
-			if s.Status.Problem == nil {
+			if s.Status.Problem == nil && s.Status.LeaderReady {
 				s.Status.Problem = cmp.Or(stuckTransaction(r, m, c.shard), timeAhead(r))
 			}
 			if s.Status.Problem == nil && s.Status.LeaderReady {
@@ -85,7 +85,7 @@ const aheadReported = time.Minute
 // nil if they are not. Only the leader reports it.
 func timeAhead(r *raftnode.Replica) *kv.Problem {
 	ahead := r.Ahead()
-	if ahead < aheadReported || !r.Status().LeaderReady {
+	if ahead < aheadReported {
 		return nil
 	}
 	return &kv.Problem{Code: "shard-time-ahead", Severity: kv.SeverityWarning, Node: r.ID().Node, Shard: r.ID().Shard,

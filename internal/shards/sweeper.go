@@ -18,6 +18,9 @@ import (
 const (
 	sweepEvery   = time.Second
 	sweepTimeout = 5 * time.Second
+	// An idle shard is skipped for one round for each replicasPerSkip replicas of the node, up to skipsMax.
+	replicasPerSkip = 256
+	skipsMax        = 4
 	// sweepsAtOnce bounds the commands that are under way. Shards take turns, so a large backlog does
 	// not delay the other shards.
 	sweepsAtOnce = 4
@@ -74,7 +77,8 @@ func (s *sweeper) run(ctx context.Context) {
 		case <-ticker.C:
 		}
 		past := make(map[kv.ServerID]*pastTimes, len(s.past))
-		for _, r := range s.host.Replicas() {
+		replicas := s.host.Replicas()
+		for _, r := range replicas {
 			m, ok := r.Machine().(Machine)
 			if !ok {
 				continue
@@ -90,6 +94,9 @@ func (s *sweeper) run(ctx context.Context) {
 				continue
 			}
 			s.startRevoking(ctx, r, m, &times.grace)
+			if times.rests(m.Applied().Index, len(replicas)) {
+				continue
+			}
 			if _, already := sweeping.LoadOrStore(r.ID(), true); !already {
 				s.wg.Go(func() {
 					defer sweeping.Delete(r.ID())
@@ -145,6 +152,18 @@ func (s *sweeper) sweep(ctx context.Context, r *raftnode.Replica, m Machine, sin
 type pastTimes struct {
 	times []pastTime
 	grace leaseGrace
+
+	applied uint64 // the shard's index in the last round
+	skipped int    // rounds since the last sweep
+}
+
+// rests reports whether a round skips the shard, because the node has many and this one has applied nothing
+// since the last round.
+func (p *pastTimes) rests(applied uint64, replicas int) bool {
+	if p.skipped++; applied != p.applied || p.skipped > min(replicas/replicasPerSkip, skipsMax) {
+		p.applied, p.skipped = applied, 0
+	}
+	return p.skipped > 0
 }
 
 type pastTime struct {

@@ -37,3 +37,22 @@ func TestPastTimes(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyIdleShardsOfLargeNodesRest(t *testing.T) {
+	for _, c := range []struct {
+		replicas     int
+		step         uint64 // entries applied in each round
+		sweepsIn1000 int
+	}{{replicasPerSkip - 1, 0, 1000}, {replicasPerSkip, 0, 500}, {10_000, 0, 200}, {10_000, 1, 1000}} {
+		var p pastTimes
+		sweeps := 0
+		for round := range uint64(1000) {
+			if !p.rests(1+round*c.step, c.replicas) {
+				sweeps++
+			}
+		}
+		if sweeps != c.sweepsIn1000 {
+			t.Errorf("%+v: %d sweeps", c, sweeps)
+		}
+	}
+}

@@ -16,7 +16,7 @@ import (
 const (
 	nameBytesMax          = 255
 	commandBytesMax       = 4096 // a command may have a long path
-	initialShardsMax      = 4096
+	initialShardsMax      = 10_001
 	allocateShardsMax     = 1024
 	descriptorReportsMax  = 1024
 	replicasPerShardMax   = 16

@@ -11,6 +11,7 @@ const (
 	// raftnode
 	MethodRepair Method = 12 // a damaged replica asks for a whole state
 	MethodLogEnd Method = 13 // where a replica's log ends
+	// 14 is wire.MethodBeats.
 
 	// internal/server
 	MethodLineage Method = 100 // whether the sender's data directory is an old copy

@@ -2,6 +2,7 @@ package adapter
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -114,22 +115,31 @@ func DecodeMembers(shard kv.ShardID, config []byte) ([]kv.Member, error) {
 type Configuration struct {
 	Members []kv.Member
 	of      *raft.Server // the library's first server; it makes a new slice for each configuration
+	// final is an index at which the log ended and was committed with this configuration. While the log
+	// ends there, the library need not be asked, which allocates.
+	final atomic.Uint64
 }
 
 // Configuration returns the newest configuration, committed or not, or nil if there is none.
 func (i *Instance) Configuration() (*Configuration, error) {
+	last, c := i.LastIndex(), i.config.Load()
+	if c != nil && last > 0 && c.final.Load() == last {
+		return c, nil
+	}
+	committed := i.CommitIndex() == last
 	servers := i.raft.GetConfiguration().Configuration().Servers
 	if len(servers) == 0 {
 		return nil, nil
 	}
-	if c := i.config.Load(); c != nil && c.of == &servers[0] && len(c.Members) == len(servers) {
-		return c, nil
+	if c == nil || c.of != &servers[0] || len(c.Members) != len(servers) {
+		members, err := membersOf(raft.Configuration{Servers: servers})
+		if err != nil {
+			return nil, err
+		}
+		c = &Configuration{Members: members, of: &servers[0]}
+		i.config.Store(c)
+	} else if committed && i.LastIndex() == last {
+		c.final.Store(last)
 	}
-	members, err := membersOf(raft.Configuration{Servers: servers})
-	if err != nil {
-		return nil, err
-	}
-	c := &Configuration{Members: members, of: &servers[0]}
-	i.config.Store(c)
 	return c, nil
 }

@@ -22,6 +22,7 @@ type Instance struct {
 	transport *transport
 	inbox     *inbox
 
+	timer      followerTimer
 	config     atomic.Pointer[Configuration]
 	lastLeader atomic.Pointer[parsedID]
 
@@ -53,6 +54,9 @@ func Start(o Options) (*Instance, error) {
 	started.RegisterObserver(raft.NewObserver(nil, false, func(seen *raft.Observation) bool {
 		switch seen.Data.(type) {
 		case raft.RaftState, raft.LeaderObservation:
+			if seen.Data == raft.Candidate {
+				i.Unpark() // on the main loop, before it reads the election timeout
+			}
 			o.Replica.RoleChanged()
 		}
 		return false
@@ -65,7 +69,7 @@ func Start(o Options) (*Instance, error) {
 func (o *Options) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raftID(o.ID)
-	c.Logger = newRaftLogger(o.Logger)
+	c.Logger = newRaftLogger(o.Logger, o.Repeats)
 	c.HeartbeatTimeout = o.Heartbeat
 	c.ElectionTimeout = o.Election
 	c.LeaderLeaseTimeout = o.Lease
@@ -93,9 +97,6 @@ func (i *Instance) CommitIndex() uint64 { return i.raft.CommitIndex() }
 
 // DurableCommitIndex returns the commit index as far as other replicas may know it.
 func (i *Instance) DurableCommitIndex() uint64 { return durableIndex(&i.log.own, i.CommitIndex()) }
-
-// LastContact returns when a follower last heard from a leader.
-func (i *Instance) LastContact() time.Time { return i.raft.LastContact() }
 
 // Role returns the server's role. It returns kv.RoleFollower also for a learner.
 func (i *Instance) Role() kv.Role {

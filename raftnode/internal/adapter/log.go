@@ -95,6 +95,9 @@ func (s *Log) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 // StoreLogs appends entries. They are on disk when it returns, except for one with commands of this
 // leader, which its followers receive at the same time.
 func (s *Log) StoreLogs(logs []*raft.Log) error {
+	if inst := s.owner.Load(); inst != nil && len(logs) > 0 {
+		inst.transport.asleep.appending(logs[len(logs)-1].Index)
+	}
 	s.AwaitWrite()
 	if len(logs) == 1 && s.proposed(logs[0]) {
 		s.own.start(logs[0], func() error { return s.Store.StoreLogs(logs) })

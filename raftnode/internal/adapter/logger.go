@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// repeatInterval bounds how often the library's logger repeats a message: it reports every
-// failed heartbeat, and there are many groups.
+// repeatInterval bounds how often a node repeats a message: the library reports every failed
+// heartbeat, and there are many shards.
 const repeatInterval = 5 * time.Second
 
 // raftLogger writes the library's log lines to slog, with the replica's attributes. The library
@@ -20,11 +20,11 @@ type raftLogger struct {
 	hclog.Logger // does nothing; it has the methods that the library does not call
 	to           *slog.Logger
 	args         []any // implied by With
-	seen         *repeats
+	seen         *Repeats
 }
 
-// repeats remembers when a message was last logged.
-type repeats struct {
+// Repeats limits how often all replicas of a node together log the same message. The zero value is ready.
+type Repeats struct {
 	mu   sync.Mutex
 	last map[string]repeat
 }
@@ -34,13 +34,13 @@ type repeat struct {
 	suppressed int
 }
 
-func newRaftLogger(to *slog.Logger) hclog.Logger {
-	return &raftLogger{Logger: hclog.NewNullLogger(), to: to, seen: &repeats{last: map[string]repeat{}}}
+func newRaftLogger(to *slog.Logger, seen *Repeats) hclog.Logger {
+	return &raftLogger{Logger: hclog.NewNullLogger(), to: to, seen: seen}
 }
 
-// allow reports whether to log a message now, and how many were suppressed since the last time.
-// Messages are constants of the library, so the map is small.
-func (r *repeats) allow(msg string, now time.Time) (bool, int) {
+// Allow reports whether to log a message now, and how many were suppressed since the last time.
+// Messages are constants, so the map is small.
+func (r *Repeats) Allow(msg string, now time.Time) (bool, int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e, known := r.last[msg]
@@ -49,6 +49,9 @@ func (r *repeats) allow(msg string, now time.Time) (bool, int) {
 		r.last[msg] = e
 		return false, 0
 	}
+	if r.last == nil {
+		r.last = map[string]repeat{}
+	}
 	r.last[msg] = repeat{at: now}
 	return true, e.suppressed
 }
@@ -56,16 +59,15 @@ func (r *repeats) allow(msg string, now time.Time) (bool, int) {
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := slogLevel(level)
 	ctx := context.Background()
-	if !l.to.Enabled(ctx, to) {
-		return
-	}
 	suppressed := 0
 	if to >= slog.LevelWarn {
-		ok, n := l.seen.allow(msg, time.Now())
-		if !ok {
-			return
+		var ok bool
+		if ok, suppressed = l.seen.Allow(msg, time.Now()); !ok {
+			to = slog.LevelDebug
 		}
-		suppressed = n
+	}
+	if !l.to.Enabled(ctx, to) {
+		return
 	}
 	attrs := make([]slog.Attr, 0, len(args)/2+2)
 	attrs = append(attrs, slog.String("from", "raft"))

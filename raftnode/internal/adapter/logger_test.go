@@ -15,7 +15,7 @@ import (
 func TestLibraryLinesHaveNoKeyTwice(t *testing.T) {
 	var out bytes.Buffer
 	to := slog.New(slog.NewJSONHandler(&out, nil)).With("name", "node1", "node", "a", "shard", "7")
-	l := newRaftLogger(to)
+	l := newRaftLogger(to, &Repeats{})
 	l.Warn("rejecting vote request", "from", "b/7/1", "leader", "c")
 	l.Warn("failed to contact", "server-id", "b/7/1", "time", 1500*time.Millisecond)
 	l.With("node", "follower").Error("entering state", "name", "x", "level", 3, "msg", "y", "shard", 9, "suppressed", hclog.Fmt("%d", 4))

@@ -16,8 +16,11 @@ type Options struct {
 	Machine Machine
 	Log     *Log
 	Mesh    peer.Mesh
-	Gather  *Gatherer // shared by the node's instances
 	Logger  *slog.Logger
+	// These are shared by the node's instances.
+	Gather  *Gatherer
+	Beats   *Beats
+	Repeats *Repeats
 	// See raftnode.Timing.
 	Heartbeat, Election, Lease, Commit, Append time.Duration
 }
@@ -31,6 +34,8 @@ type Replica interface {
 	MayTalkTo(kv.NodeID) error
 	// MayCampaign returns an error if the replica must not ask for votes in a term, or for pre-votes.
 	MayCampaign(term uint64, preVote bool) error
+	// ElectionTurn returns a channel that is closed when a candidate may ask for votes (R20), or need not.
+	ElectionTurn() <-chan struct{}
 	// RoleChanged is called when the role or the known leader has changed.
 	RoleChanged()
 	// Replaced is called when a peer responds that another shard has replaced this one.

@@ -30,18 +30,22 @@ type pipeline struct {
 	answers chan raft.AppendFuture
 	room    chan struct{} // holds one when something left the window
 	sent    uint64        // the newest commit index that was sent; owned by the sending goroutine
+	active  time.Time     // when the last message with news was sent, or the link woke; likewise
 
 	mu           sync.Mutex
 	inFlight     int
 	bytes        int
 	failed       bool
+	refused      bool   // the follower has refused an append; the library then stops reading answers
 	acknowledged uint64 // the newest entry that the follower has confirmed
+	committed    uint64 // the newest commit index that it has confirmed
 }
 
 func newPipeline(t *transport, e wire.Envelope) *pipeline {
 	return &pipeline{
 		t:       t,
 		e:       e,
+		active:  time.Now(),
 		answers: make(chan raft.AppendFuture, pipelineBacklog),
 		room:    make(chan struct{}, 1),
 	}
@@ -76,6 +80,9 @@ func (p *pipeline) Close() error {
 // AppendEntries sends a message, and waits only for room in the window. It is called by one
 // goroutine at a time.
 func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if p.idle(m) && p.sleep(m) {
+		return nil, nil // the library ignores the future, and sends the new entries next
+	}
 	if err := p.t.maySend(p.e.To.Node); err != nil {
 		p.fail()
 		return nil, err
@@ -99,6 +106,40 @@ func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, resp *raft.Append
 	return f, nil
 }
 
+// idle reports whether the follower knows that the whole log is committed, and has had no news for a
+// heartbeat timeout.
+func (p *pipeline) idle(m *raft.AppendEntriesRequest) bool {
+	if len(m.Entries) > 0 || !p.t.Beats.allowSleep() || time.Since(p.active) < p.t.Heartbeat {
+		return false
+	}
+	return p.confirmed(m.PrevLogEntry)
+}
+
+// confirmed reports whether the pipeline works, and the follower has committed up to an index.
+func (p *pipeline) confirmed(index uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.failed && !p.refused && p.committed == index
+}
+
+// sleep blocks while the link sleeps (R19), and reports whether the log has grown. If not, the follower
+// may have refused a beat, so the next append must leave at once.
+func (p *pipeline) sleep(m *raft.AppendEntriesRequest) (grown bool) {
+	accepted := &appendFuture{
+		start: time.Now(), req: m, resp: &raft.AppendEntriesResponse{Term: m.Term, Success: true}, done: make(chan struct{}),
+	}
+	close(accepted.done)
+	p.t.sleep(wire.Beat{Envelope: p.e, Term: m.Term, Index: m.PrevLogEntry}, func() bool {
+		select {
+		case p.answers <- accepted:
+		default:
+		}
+		return p.confirmed(m.PrevLogEntry)
+	}, nil)
+	p.sent, p.active = 0, time.Now()
+	return p.t.asleep.endsAfter(m.PrevLogEntry)
+}
+
 // send delays an append with nothing new for the follower, so that it is sent together with
 // others.
 func (p *pipeline) send(m *raft.AppendEntriesRequest, req []byte, timeout time.Duration, done func([]byte, error)) {
@@ -107,7 +148,7 @@ func (p *pipeline) send(m *raft.AppendEntriesRequest, req []byte, timeout time.D
 		p.t.Gather.send(to, heldMessage{t: p.t, method: peer.MethodAppendEntries, req: req, timeout: timeout, done: done})
 		return
 	}
-	p.sent = m.LeaderCommitIndex
+	p.sent, p.active = m.LeaderCommitIndex, time.Now()
 	p.t.Gather.flush(to) // nothing is to overtake an earlier append
 	p.t.Mesh.Send(to, peer.MethodAppendEntries, req, time.Now().Add(timeout), done)
 }
@@ -145,6 +186,10 @@ func (p *pipeline) leave(bytes int, f *appendFuture) {
 	p.inFlight--
 	p.bytes -= bytes
 	p.failed = p.failed || f.err != nil
+	p.refused = p.refused || !f.resp.Success
+	if f.resp.Success {
+		p.committed = max(p.committed, f.req.LeaderCommitIndex)
+	}
 	if n := len(f.req.Entries); n > 0 && f.resp.Success {
 		last := f.req.Entries[n-1].Index
 		if last < p.acknowledged {

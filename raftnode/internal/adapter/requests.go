@@ -56,6 +56,7 @@ func (i *Instance) await(future raft.IndexFuture) error {
 
 // Transfer hands leadership to a voter.
 func (i *Instance) Transfer(to kv.ServerID) error {
+	i.transport.asleep.wake(func(*sleeper) bool { return true })
 	return i.raft.LeadershipTransferToServer(raftID(to), raftAddress(to)).Error()
 }
 

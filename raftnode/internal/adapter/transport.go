@@ -19,9 +19,10 @@ import (
 // of all replicas to a peer share the mesh's connections.
 type transport struct {
 	Options
-	owner atomic.Pointer[Instance] // nil until it has started
-	inbox *inbox
-	stop  chan struct{} // closed when the instance stops, which ends all waits for answers
+	owner  atomic.Pointer[Instance] // nil until it has started
+	inbox  *inbox
+	asleep sleepers
+	stop   chan struct{} // closed when the instance stops, which ends all waits for answers
 }
 
 var (
@@ -119,6 +120,9 @@ func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, m *raf
 	if err != nil {
 		return err
 	}
+	if IsHeartbeat(m) {
+		t.asleep.awaitAwake(e.To, m.Term)
+	}
 	req := t.encodeAppend(e, m)
 	send := t.call
 	// The library asks for a heartbeat only after the answer to the last. If that is late already,
@@ -159,12 +163,16 @@ const (
 func (t *transport) awaitAnswer(e wire.Envelope, term uint64) {
 	beat := EncodeAppend(e, &raft.AppendEntriesRequest{Term: term})
 	began := time.Now()
-	for wait := answerWaitFirst; time.Since(began) < answerWaitMax; wait = min(2*wait, t.Heartbeat/4) {
+	for wait := answerWaitFirst; time.Since(began) < answerWaitMax; wait = min(max(2*wait, answerWaitFirst), t.Heartbeat/4) {
 		if !t.pause(wait) || !t.leads(term) {
 			return
 		}
 		if _, err := t.call(peer.MethodAppendEntries, e.To, beat, t.Heartbeat/4+wire.Allowance(t.Mesh, e.To.Node)); err == nil {
 			return
+		}
+		if waited := time.Since(began); waited >= t.Heartbeat && t.Beats.allowSleep() {
+			t.sleep(wire.Beat{Envelope: e, Term: term}, nil, time.After(answerWaitMax-waited))
+			wait = 0
 		}
 	}
 }
@@ -214,11 +222,32 @@ func (t *transport) ask(m peer.Method, id raft.ServerID, b wire.Ballot) (term ui
 	if err = errors.Join(err, t.Replica.MayCampaign(b.Term, m == peer.MethodPreVote)); err != nil {
 		return 0, false, err
 	}
+	if !t.awaitTurn() {
+		return b.Term, false, nil // this round has ended
+	}
 	data, err := t.call(m, e.To, wire.EncodeBallot(e, b), t.Election)
 	if err != nil {
 		return 0, false, fmt.Errorf("no vote from %s: %s", e.To, kv.CodeOf(err))
 	}
 	return wire.DecodeVote(data)
+}
+
+// awaitTurn reports whether a candidate may ask for votes (R20). The library begins another round within
+// twice its election timeout, and the replica keeps its place in the queue.
+func (t *transport) awaitTurn() bool {
+	inst := t.owner.Load()
+	if inst == nil || inst.Role() != kv.RoleCandidate {
+		return false
+	}
+	round := time.NewTimer(2 * t.Election)
+	defer round.Stop()
+	select {
+	case <-t.Replica.ElectionTurn():
+		return inst.Role() == kv.RoleCandidate
+	case <-round.C:
+	case <-t.stop:
+	}
+	return false
 }
 
 // TimeoutNow asks a follower to start an election.
