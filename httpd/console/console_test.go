@@ -73,7 +73,7 @@ func TestWords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"words.test.mjs", "figures.test.mjs", "zones.test.mjs"} {
+	for _, name := range []string{"words.test.mjs", "figures.test.mjs", "zones.test.mjs", "keys.test.mjs", "load.test.mjs"} {
 		if out, err := exec.CommandContext(t.Context(), node, filepath.Join(dir, name)).CombinedOutput(); err != nil {
 			t.Errorf("%v\n%s", err, out)
 		}

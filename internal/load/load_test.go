@@ -258,3 +258,14 @@ func BenchmarkWrote(b *testing.B) {
 		m.Wrote(shard, command, 1, answer)
 	}
 }
+
+func BenchmarkHot(b *testing.B) {
+	r := newRig()
+	for i := range recordsMax {
+		r.now = r.now.Add(Window / recordsMax)
+		r.sample.add([]use{{key: fmt.Appendf(nil, "shop/user/%d", i)}}, everyMax)
+	}
+	for b.Loop() {
+		r.hot(kv.HotOperations, everything)
+	}
+}

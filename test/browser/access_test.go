@@ -73,3 +73,43 @@ func TestTokenOverHTTPS(t *testing.T) {
 		t.Error("the token is in an address")
 	}
 }
+
+// TestTokenForOnePrefix opens the console with a token that may not see the cluster.
+func TestTokenForOnePrefix(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "root")
+	c := harness.Describe(t, harness.Shape{Nodes: 1, Shards: 1, Args: []string{"--auth", "--root-token-file", file}})
+	if err := c.StartAll(); err != nil {
+		t.Fatal(err)
+	}
+	var created harness.Finished
+	harness.Eventually(t, "a token", func(context.Context) error {
+		created = harness.Run(t, "token", "create", "--role", "writer", "--prefix", "app/", "--endpoint", c.Endpoint(1), "--token-file", file)
+		if created.Code != 0 {
+			return fmt.Errorf("%+v", created)
+		}
+		return nil
+	})
+	root, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	k := &keys{page: open(t, c.Endpoints(), "/#key=app/new")}
+	k.do(chromedp.SendKeys("#gate input", strings.TrimSpace(created.Stdout)+kb.Enter), chromedp.SendKeys("#value", "hello"), button("Create"))
+	k.shows("Saved")
+	v := k.until("its own hot key", func(v view) bool {
+		for _, key := range []string{"other/secret", "app/new"} {
+			_, _ = harness.DoAs(t.Context(), strings.TrimSpace(string(root)), http.MethodGet, c.Endpoint(1)+"/v1/kv/"+key, "", limit)
+		}
+		return strings.Contains(v.Hot, "app/new")
+	})
+	if v.Title != "This token allows the keys under app/" || strings.Contains(v.Hot+v.Slow, "other") {
+		t.Errorf("%+v", v)
+	}
+	k.do(button("← app/"))
+	k.shows("All keysapp/new")
+	k.do(button("← All keys"))
+	k.until("the token's prefixes", func(v view) bool { return v.Keys == "app/" })
+	k.do(button("Change token"))
+	k.until("a question for a token", func(v view) bool { return v.Title == "This cluster needs a token." })
+}

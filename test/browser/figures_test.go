@@ -21,7 +21,7 @@ func TestHealthyView(t *testing.T) {
 		t.Fatalf("%+v", done)
 	}
 	figures := regexp.MustCompile(`^Per second [\d.,]+ reads [\d.,]*[1-9][\d.,]* writes Latency at node\d [\d.]+ m?s median 99% within [\d.]+ m?s ` +
-		`Free disk [\d.]+ [KMGT]B least, on node\d.* Release \S+ level \d+ Last backup \d+ (s|min) ago`)
+		`Free disk [\d.]+ [KMGT]iB least, on node\d.* Release \S+ level \d+ Last backup \d+ (s|min) ago`)
 	p.until("all figures", func(v view) bool {
 		harness.MustDo(t, http.MethodPut, c.Endpoint(1)+"/v1/kv/busy", "1", limit)
 		return figures.MatchString(v.Figures)

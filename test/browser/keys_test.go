@@ -69,7 +69,7 @@ func TestKeys(t *testing.T) {
 		test func(t *testing.T, k *keys)
 	}{
 		{"keyboard", byKeyboard}, {"conflict", changedMeanwhile}, {"expiry", expiring}, {"binary", notText}, {"live", live},
-		{"pages", pages}, {"direction marks", directionMarks},
+		{"pages", pages}, {"direction marks", directionMarks}, {"links", links}, {"JSON", editJSON},
 	} {
 		t.Run(run.name, func(t *testing.T) {
 			k := &keys{open(t, c.Endpoints(), "/"), c.Endpoint(1)}
@@ -198,7 +198,7 @@ func directionMarks(t *testing.T, k *keys) {
 	k.put(url.PathEscape(key), "", stored)
 	k.do(chromedp.SetValue("#find", ""), chromedp.SendKeys("#find", "marks/"))
 	k.shows("marks/invoice⟨U+202E⟩fdp.exe")
-	k.do(chromedp.Click("#keys li:last-child button"))
+	k.do(chromedp.Click("#keys li:last-child a"))
 	k.shows("pay ⟨U+202E⟩001")
 	if v := k.look(); strings.Contains(v.Keys, "\u202e") {
 		t.Errorf("the page has a direction mark: %q", v.Keys)
@@ -207,5 +207,46 @@ func directionMarks(t *testing.T, k *keys) {
 	k.shows("Saved")
 	if a := k.get(url.PathEscape(key)); a.Body != stored {
 		t.Errorf("saving has changed the value: %+v", a)
+	}
+}
+
+// links opens keys by their address, also one that a browser would take for a path.
+func links(t *testing.T, k *keys) {
+	k.put("Li4", "?enc=base64url", "dots")
+	k.put(url.PathEscape("a b/50%#?"), "", "signs")
+	k.find("a b/50%#?")
+	link := value[string](k.page, `location.href`)
+	k.do(chromedp.Navigate(k.node + "/ui/#key=.."))
+	k.edits("dots")
+	k.do(chromedp.SetValue("#value", "more dots"), button("Save"))
+	k.shows("Saved")
+	if a := k.get("Li4?enc=base64url"); a.Body != "more dots" {
+		t.Errorf("%+v", a)
+	}
+	k.do(chromedp.Navigate(link))
+	k.edits("signs")
+	k.do(button("← a b/"))
+	k.shows("All keysa b/50%#?")
+	value[bool](k.page, `history.back(), true`)
+	k.edits("signs")
+}
+
+// edits waits until the editor holds a text.
+func (k *keys) edits(text string) {
+	k.t.Helper()
+	k.until(text, func(view) bool { return value[string](k.page, `document.querySelector('#value')?.value ?? ''`) == text })
+}
+
+// editJSON changes a document that is stored on one line.
+func editJSON(t *testing.T, k *keys) {
+	k.put("doc", "", `{"id":12345678901234567890,"tags":[]}`)
+	k.find("doc")
+	k.edits("{\n  \"id\": 12345678901234567890,\n  \"tags\": []\n}")
+	k.do(chromedp.SetValue("#value", `{"id": 1,}`), button("Save"))
+	k.shows("Not saved")
+	k.do(chromedp.SetValue("#value", "{\n  \"id\": 12345678901234567891\n}"), button("Save"))
+	k.shows("Saved")
+	if a := k.get("doc"); a.Body != `{"id":12345678901234567891}` {
+		t.Errorf("%+v", a)
 	}
 }

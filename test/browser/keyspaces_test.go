@@ -31,7 +31,7 @@ func TestKeyspaces(t *testing.T) {
 			return strings.Contains(value[string](p, `document.getElementById('keyspaces').innerText`), text)
 		})
 	}
-	shows("Keyspace app: keys under app/; revision 2, 6 B of 2.0 GB used, 1 lease")
+	shows("Keyspace app: keys under app/; revision 2, 6 B of 2.0 GiB used, 1 lease")
 	p.do(chromedp.SendKeys("#find", "app/a\r"), chromedp.SendKeys("#value", "2"), button("Save"))
 	shows("revision 3")
 	if item, err := db.Get(ctx, "app/a", client.ReadOptions{}); err != nil || item.Lease != lease.ID {

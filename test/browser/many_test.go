@@ -89,7 +89,7 @@ func TestManyShards(t *testing.T) {
 	})
 	p := open(t, []string{"http://" + g.address}, "/", chromedp.EmulateViewport(1280, 900))
 	v := p.until("the cluster", func(v view) bool { return len(v.Machines) == manyNodes })
-	if v.Title != "node7 stopped answering. Everything is still served." || !strings.HasPrefix(v.Sub, "1,000 of 10,000 shards have at least 2 of 3 copies left") {
+	if v.Title != "node7 stopped answering. Everything is still served." || !strings.HasPrefix(v.Sub, "1,000 of 10,000 shards lack a copy without node7. Each still has 2 of 3") {
 		t.Errorf("%s %s", v.Title, v.Sub)
 	}
 	if len(v.Rows) > 30 || !strings.Contains(value[string](p, `document.querySelector('#racks').textContent`), "All 10,000 shards") {
@@ -101,5 +101,9 @@ func TestManyShards(t *testing.T) {
 	if size := value[int](p, `performance.getEntriesByType('resource').findLast(e => e.name.includes('/v1/shards')).decodedBodySize`); size == 0 || size > 50_000 {
 		t.Errorf("the page reads %d bytes of shards a second", size)
 	}
+	p.do(chromedp.SendKeys("#find-shard", "user/004711/x"), chromedp.Click(`#shards [data-shard="4713"]`))
+	p.until("the shard that was searched for", func(v view) bool {
+		return strings.Contains(v.Shards, "1 shard") && strings.Contains(v.Board, "Shard 4713 holds")
+	})
 	t.Logf("an answer takes %.0f ms", value[float64](p, `performance.getEntriesByType('resource').findLast(e => e.name.includes('/v1/shards')).duration`))
 }

@@ -54,6 +54,11 @@ type view struct {
 	Machines []string   // the names over the columns
 	Rows     [][]string // the cells of each shard, by machine
 	Keys     string     // what the panel for keys shows
+	Board    string     // all of its text
+	Graphs   string     // their names and figures
+	Hot      string     // the hot keys
+	Slow     string     // the slow requests
+	Shards   string     // the list of all shards
 	Focus    string     // the id, or else the text, of the element that has the focus
 }
 
@@ -62,6 +67,7 @@ const look = `(() => {
 	return {
 		Title: text('#title'), Sub: text('#sub'), Served: text('#served'), Todo: text('#todo'), Pulse: text('#pulse .note'), Keys: text('#keys'),
 		Figures: all(document, '#vitals dt, #vitals dd').map(e => e.textContent).join(' '), Story: text('#story'),
+		Board: text('#racks'), Graphs: text('#graphs'), Hot: text('#hot'), Slow: text('#slow'), Shards: text('#shards'),
 		Machines: all(document, '#racks thead b').map(e => e.textContent),
 		Rows: all(document, '#racks tbody tr').map(tr => all(tr, 'td').map(td => td.textContent)),
 		Focus: at?.id || at?.textContent || '',

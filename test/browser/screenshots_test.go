@@ -29,7 +29,7 @@ func TestScreenshots(t *testing.T) {
 	}
 	c.WaitSettled(t)
 	harness.Run(t, "backup", t.TempDir(), "--endpoint", c.Endpoint(1))
-	p := open(t, c.Endpoints(), "/", chromedp.EmulateViewport(1280, 880))
+	p := open(t, c.Endpoints(), "/", chromedp.EmulateViewport(1280, 1080))
 	shoot := func(name string) {
 		t.Helper()
 		ctx, cancel := deadline(p)
@@ -46,8 +46,14 @@ func TestScreenshots(t *testing.T) {
 	p.do(button("Start the pulse"))
 	beats := func(n int) {
 		n += p.sent("pulse")
-		p.until("pulse", func(view) bool { return p.sent("pulse") >= n })
+		p.until("pulse", func(view) bool {
+			for range 5 { // a shard that is busy
+				_, _ = harness.Do(t.Context(), http.MethodGet, c.Endpoint(1)+"/v1/kv/stock/7", "", limit)
+			}
+			return p.sent("pulse") >= n
+		})
 	}
+	beats(300)
 	beats(300)
 	shoot("console")
 	if err := c.Kill(3); err != nil {

@@ -47,6 +47,11 @@ func TestLooks(t *testing.T) {
 	c := harness.Start(t, harness.Shape{Nodes: 1, Shards: 1})
 	p := open(t, c.Endpoints(), "/?story&t=21")
 	p.until("the story", func(v view) bool { return len(v.Rows) == 8 })
+	checkLooks(t, p)
+}
+
+// checkLooks shows a page in both colour schemes and at three widths.
+func checkLooks(t *testing.T, p *page) {
 	colours := map[string]bool{}
 	for _, scheme := range []string{"light", "dark"} {
 		for _, width := range []int64{360, 800, 1920} {

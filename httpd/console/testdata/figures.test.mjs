@@ -17,15 +17,15 @@ const say = (nodes, cluster, problems = []) => overview({ nodes, cluster, proble
   .map(f => `${f.name}: ${f.value}, ${f.note}${f.trouble ? '!' : ''}`);
 
 assert.deepEqual(say([node(1), node(2), node(3, { alive: false, disk_free: 1 })], { level: 3, last_backup: '2026-12-17T11:00:00.000Z' }), [
-  'Per second: 1,200 reads, 2.4 writes', 'Latency at node1: 1.0 ms median, 99% within 10 ms', 'Free disk: 20 GB, least, on node1',
+  'Per second: 1,200 reads, 2.4 writes', 'Latency at node1: 1.0 ms median, 99% within 10 ms', 'Free disk: 20 GiB, least, on node1',
   'Release: v2, level 3', 'Last backup: 3 h ago, 2026-12-17 11:00 UTC']);
 assert.deepEqual(say([node(1, { release: 'v1', level: 2 }), node(2, { disk_full: true, disk_free: 0, reclaimable_bytes: 2 * GB })], { level: 2 }, [{ code: 'backup-old' }]).slice(2), [
-  'Free disk: 0 B, node2 is full; 2.0 GB to be freed!', 'Release: 2 releases, level 2; 1 of 2 upgraded', 'Last backup: none, overdue!']);
+  'Free disk: 0 B, node2 is full; 2.0 GiB to be freed!', 'Release: 2 releases, level 2; 1 of 2 upgraded', 'Last backup: none, overdue!']);
 assert.equal(say([node(1), node(2)], { level: 2 })[3], 'Release: v2, level 2; upgrade not finalized');
 assert.equal(say([node(1)], {})[3], 'Release: v2, ');
 
-assert.deepEqual(machine(node(1)), ['node1', 'v2', '600', '1.2', '–', '–', '–', '–', '20 GB']);
-assert.deepEqual(machine(node(1, { live_bytes: 1, history_bytes: 2, log_bytes: 3, reclaimable_bytes: 4, disk_size: 50 * GB })).slice(4), ['1 B', '2 B', '3 B', '4 B', '20 GB of 50 GB']);
+assert.deepEqual(machine(node(1)), ['node1', 'v2', '600', '1.2', '–', '–', '–', '–', '20 GiB']);
+assert.deepEqual(machine(node(1, { live_bytes: 1, history_bytes: 2, log_bytes: 3, reclaimable_bytes: 4, disk_size: 50 * GB })).slice(4), ['1 B', '2 B', '3 B', '4 B', '20 GiB of 50 GiB']);
 
 assert.equal(visible('a\u202Eb\u2066\x1b\nü'), 'a⟨U+202E⟩b⟨U+2066⟩⟨U+001B⟩\nü');
 assert.equal(addressed('quorate shards split 2', 'https://db:7001'), 'quorate shards split 2 --endpoint https://db:7001');

@@ -51,5 +51,5 @@ export class API {
       throw refused && !(options.method && unsure) ? refused : new Silent('no machine answers');
     }
   }
-  async json(path) { return (await this.ask(path)).json(); }
+  async json(path) { return (await this.ask(path)).json().catch(() => { throw new Silent('the response broke off'); }); }
 }

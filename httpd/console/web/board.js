@@ -1,6 +1,8 @@
 // The board: machines across, shards down, a copy in each cell.
 import { h, star, write, calm, command } from './dom.js';
-import { bytes, count, number, span, until } from './words.js';
+import { loadOf } from './load.js';
+import { meter } from './sheet.js';
+import { bytes, count, number, rate, span, until } from './words.js';
 
 const WORDS = { lead: 'leader', copy: 'copy', gone: 'no answer', fill: 'receives a copy', failed: 'stopped' };
 
@@ -20,10 +22,10 @@ export class Board {
 
   draw(d) {
     this.d = d;
-    const cols = d.nodes.map(n => n.id).join();
+    const many = d.total > d.shards.length, cols = d.nodes.map(n => n.id).join() + many;
+    this.most = Math.max(1, ...d.shards.map(loadOf));
     this.fresh = cols !== this.cols;
     if (this.fresh) this.build(d), this.cols = cols;
-    const many = d.total > d.shards.length;
     write(this.corner, many ? '' : count(d.total, 'shard'));
     d.nodes.forEach(n => this.head(d, n));
     let before = null;
@@ -66,10 +68,11 @@ export class Board {
 
   row(s, d) {
     const label = h('span', { class: 'keys' }, h('span'), h('span', { class: 'until' })), size = h('span', { class: 'size' });
-    const button = h('button', { type: 'button', 'aria-expanded': 'false', onclick: () => { this.open = this.open === s.id ? null : s.id; this.draw(this.d); } }, label, size);
+    const load = h('span', { class: 'load' }, meter(0), h('span'), h('mark', {}, 'busy'));
+    const button = h('button', { type: 'button', 'aria-expanded': 'false', onclick: () => { this.open = this.open === s.id ? null : s.id; this.draw(this.d); } }, label, h('span', { class: 'size' }, `#${s.id}`), load, size);
     const cells = new Map(d.nodes.map(n => [n.id, h('td')]));
     const tr = h('tr', { class: this.fresh ? '' : 'new' }, h('th', { scope: 'row' }, button), ...cells.values());
-    const row = { tr, button, label, size, cells, states: new Map(), leader: null };
+    const row = { tr, button, label, load, size, cells, states: new Map(), leader: null };
     this.rows.set(s.id, row);
     return row;
   }
@@ -77,6 +80,9 @@ export class Board {
   fill(d, s, row) {
     write(row.label.firstChild, s.start || 'first key'); write(row.label.lastChild, ` … ${until(s)}`); const unled = !d.alive.has(s.leader);
     write(row.size, unled ? 'no leader' : bytes(s.bytes)); row.tr.classList.toggle('unled', unled);
+    const [bar, figure, mark] = row.load.children;
+    bar.replaceWith(meter(loadOf(s) / this.most)); write(figure, `${rate(loadOf(s))}/s`); mark.hidden = !d.busy.has(s.id);
+    row.button.title = `Shard ${s.id}: ${rate(s.reads_per_second)} reads and ${rate(s.writes_per_second)} writes per second`;
     row.button.setAttribute('aria-expanded', String(this.open === s.id));
     row.tr.classList.toggle('found', this.found === s.id);
     for (const n of d.nodes) {
@@ -118,11 +124,12 @@ export class Board {
     let row = this.rows.get('all');
     if (!row) {
       const cells = new Map(d.nodes.map(n => [n.id, h('td', {}, h('i', { class: 'sum' }, h('u')), h('span', { class: 'sr' }))]));
-      const why = h('tr', { class: 'why' }, h('th', { scope: 'row' }, 'Short of copies, moving or busiest:'), ...d.nodes.map(n => h('td', { class: n.alive ? '' : 'dead' })));
+      const why = h('tr', { class: 'why' }, h('th', { scope: 'row' }), ...d.nodes.map(n => h('td', { class: n.alive ? '' : 'dead' })));
       row = { tr: h('tr', { class: 'all' }, h('th', { scope: 'row' }, h('span', { class: 'keys' })), ...cells.values()), cells };
       this.rows.set('all', row); this.body.prepend(row.tr, why);
     }
     write(row.tr.querySelector('.keys'), `All ${number(d.total)} shards`);
+    write(row.tr.nextSibling.firstChild, d.shards.length ? 'Busy, moving or short of copies:' : 'No shard stands out.');
     const most = Math.max(...d.nodes.map(n => n.replicas), 1);
     for (const n of d.nodes) {
       const td = row.cells.get(n.id), c = n.replicas, l = n.leaders; td.className = n.alive ? '' : 'dead';

@@ -1,8 +1,7 @@
 // The figures of a healthy cluster: load, latency, disks, releases and the last backup. All functions are pure.
-import { bytes, count, number, span } from './words.js';
+import { bytes, count, rate, span } from './words.js';
 
 const sum = (nodes, field) => nodes.reduce((total, n) => total + (n[field] || 0), 0);
-const rate = n => n > 0 && n < 10 ? n.toFixed(1) : number(n);
 
 /** duration writes seconds with a useful number of digits. */
 export function duration(seconds) {

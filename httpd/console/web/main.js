@@ -2,12 +2,18 @@
 import { API, Refused, Silent } from './api.js';
 import { Board } from './board.js';
 import { Data } from './data.js';
+import { Graphs } from './graphs.js';
+import { Hot } from './hot.js';
 import { Keyspaces } from './keyspaces.js';
 import { Pulse } from './pulse.js';
+import { ShardList } from './shardlist.js';
+import { Slow } from './slow.js';
 import { Vitals } from './vitals.js';
 import { drawZones } from './zones.js';
 import { h, write, address, command, star } from './dom.js';
-import { clock, digest, fold, formerNames, headline, advice, range, tell, span } from './words.js';
+import { rootsOf } from './links.js';
+import { busyShards, loadOf, needsAttention } from './load.js';
+import { clock, digest, fold, formerNames, headline, advice, limited, range, readable, tell, span, visible } from './words.js';
 
 const $ = id => document.getElementById(id), query = new URLSearchParams(location.search);
 let send = (...a) => fetch(...a), home = location.origin, tape = null;
@@ -26,11 +32,12 @@ addEventListener('securitypolicyviolation', () => {
 
 const EVENTS = 1000; // asked for at once, the most that a node returns
 const ROWS = 24; // shards that are shown at once
-const LIVE = 200; // shards up to which lists of keys follow changes: a watch has to hear from all of its range
+const SURVEY = 3000; // milliseconds between two rounds of the questions that go to all nodes
 const api = new API(send, home), board = new Board($('racks')), vitals = new Vitals($('vitals'), api);
 const keyspaces = new Keyspaces($('keyspaces'), api);
 if (!tape) address(home);
 let seen = null, heard = 0, events = [], turn = 0, served = '', config, version, rules = [], locked = false;
+let busy = new Set(), roots = null; // roots: the prefixes of a token that may not see the cluster
 
 /** heardOf marks nodes that missed two reports as silent at once; the control plane waits 5 s before it calls them dead. */
 function heardOf(nodes) {
@@ -39,15 +46,33 @@ function heardOf(nodes) {
 }
 /** byZone orders machines by zone, then by name. */
 const byZone = (a, b) => (a.zone || '').localeCompare(b.zone || '') || a.name.localeCompare(b.name, 'en', { numeric: true });
-/** text gives a shard whose borders are not UTF-8 some readable ones. */
-const text = s => ({ ...s, binary: s.start == null, start: s.start ?? atob(s.start_b64 || ''), end: s.end ?? (s.end_b64 && atob(s.end_b64)) });
 const nodeName = id => seen?.nodes.find(n => n.id === id)?.name, shardOf = id => seen?.shards.find(s => s.id === id);
-const shardName = id => { const s = shardOf(id); return s ? range(s) : 'a shard'; };
+const shardName = id => { const s = shardOf(id); return s && range(s); };
 
-const data = new Data($('data'), api, (key, shard) => { board.key = key; board.found = key == null ? null : shard; if (seen) paint(); }, by => {
+/** survey returns a document, or null: the headline reports a cluster that does not respond, and older releases lack some routes. */
+const survey = path => api.ask(path, { headers: { 'Quorate-Timeout': '2s' } }).then(res => res.json()).catch(() => null);
+const graphs = new Graphs($('graphs'), survey), hot = new Hot($('hot'), survey), slow = new Slow($('slow'), survey);
+const shardList = new ShardList($('shards'), survey, nodeName, id => {
+  if (!shardOf(id)) seen.shards = [...seen.shards, shardList.shards.find(s => s.id === id)].sort((a, b) => a.start < b.start ? -1 : 1);
+  board.open = id; paint(); board.detail?.scrollIntoView({ block: 'center' });
+});
+let surveyed = 0;
+/** surveys refreshes these one after another, so that a node that hangs holds up one connection only. */
+async function surveys() {
+  if (tape || Date.now() < surveyed + SURVEY) return;
+  surveyed = Infinity;
+  try { for (const part of roots ? [hot, slow] : [graphs, shardList, hot, slow]) await part.refresh(); } finally { surveyed = Date.now(); }
+}
+
+const data = new Data($('data'), api, (key, shard) => {
+  board.key = key; board.found = key == null ? null : shard; $('floor').classList.toggle('editing', key != null); if (seen) paint();
+}, by => {
+  if (!seen) return [`shard ${board.found}`];
   const s = shardOf(board.found), leads = s?.leader || by, copies = s?.replicas.filter(r => r.voter && r.node !== leads && seen.nodes.find(n => n.id === r.node)?.alive).map(r => nodeName(r.node)) || [];
   return [h('b', {}, nodeName(leads) || 'no leader yet'), copies.length ? `, copies on ${copies.join(' and ')}` : ''];
 });
+data.live = !tape;
+$('token').onclick = () => { api.identify(''); location.reload(); };
 const pulse = new Pulse($('pulse'), () => { pulse.on = !pulse.on; pulse.refused = ''; tape ? tape.pulse(pulse) : run(); pulse.draw(); });
 
 const pause = ms => new Promise(r => setTimeout(r, ms));
@@ -82,7 +107,7 @@ async function run() {
 /** speak changes the sentence only when it differs: it is read aloud. */
 function speak({ level, alarm = '', title, sub }) {
   document.body.dataset.level = level;
-  if ($('title').textContent !== [alarm, title].filter(Boolean).join(' ')) $('title').replaceChildren(...(alarm ? [h('em', {}, alarm), title && ' '] : []), title);
+  if ($('title').textContent !== [alarm, visible(title)].filter(Boolean).join(' ')) $('title').replaceChildren(...(alarm ? [h('em', {}, alarm), title && ' '] : []), visible(title));
   write($('sub'), sub);
 }
 
@@ -102,17 +127,21 @@ function paint() {
   }
   if (!tape) address(api.homes[0]);
   vitals.draw(seen, api.now());
-  board.draw(d);
+  const many = d.total > ROWS, shown = s => busy.has(s.id) || s.id === board.found || s.id === board.open || needsAttention(s, d.alive, d.rf);
+  busy = busyShards(d.shards, d.total, d.nodes.filter(n => n.alive).reduce((sum, n) => sum + loadOf(n), 0), busy);
+  board.draw({ ...d, busy, shards: many ? d.shards.filter(shown) : d.shards });
+  shardList.follow(many ? d.total : 0, busy);
   if (!tape) drawZones($('zones'), seen);
   data.follow();
 }
 
 function stories() {
   const former = formerNames(events);
+  const named = ({ shard, k }) => k ? [`shard ${shard} (`, h('code', {}, k), ')'] : shard === 1 ? 'the meta shard' : `shard ${shard}`;
   const rows = fold(events).slice(-40).reverse().map(e => {
     const { sign, parts } = tell(e, id => nodeName(id) || former.get(id), shardName);
     return h('li', {}, h('time', { datetime: e.time }, clock(Date.parse(e.time))), h('i', { class: sign && 'sign ' + sign, 'aria-hidden': 'true' }, sign === 'lead' ? star() : ''),
-      h('p', {}, parts.map(p => typeof p === 'string' ? p : p.b ? h('b', {}, p.b) : h('code', {}, p.k))));
+      h('p', {}, parts.flatMap(p => typeof p === 'string' ? p : p.b ? h('b', {}, p.b) : p.shard ? named(p) : h('code', {}, p.k))));
   });
   $('story').replaceChildren(h('header', { class: 'head' }, h('h2', { id: 'story-h' }, 'What happened')), h('ol', {}, rows));
 }
@@ -128,10 +157,22 @@ async function news() {
   }
 }
 
+/** keysOnly is the beat for a token that may not see the cluster. */
+async function keysOnly() {
+  const first = !roots;
+  roots = rootsOf((await api.json('/v1/tokens/self')).grants);
+  speak(limited(roots)); document.title = 'Keys – Quorate'; write($('served'), '');
+  $('gate').hidden = true; document.body.classList.remove('stale', 'blank');
+  surveys(); data.follow();
+  if (first) await data.start(roots);
+}
+
 async function beat() {
   try {
     const first = !seen;
-    if (first) version = await api.json('/v1/version'); // alone: without a valid token one request is refused, not five
+    $('token').hidden = Boolean(tape) || !api.token;
+    // Alone: without a token that may see the cluster one request is refused, not five.
+    if (roots || first && await api.json('/v1/cluster').then(() => false, e => { if (e.status !== 403) throw e; return true; })) return await keysOnly();
     const [nodes, { shards, summary }, trouble, cluster, fresh] = await Promise.all([...['nodes', 'shards?top=' + ROWS, 'problems', 'cluster'].map(p => api.json('/v1/' + p)), news()]);
     const all = shards.length === summary.shards;
     if (!all) { // the shard of the open key and the one in the open row need not be among those
@@ -144,13 +185,12 @@ async function beat() {
     }
     seen = { version, config, rules, cluster, summary, problems: trouble.problems,
       nodes: (all ? heardOf(nodes.nodes) : nodes.nodes).sort(byZone), // the summary counts as the nodes do
-      shards: shards.map(text).sort((a, b) => a.start < b.start ? -1 : 1) };
-    data.live = !tape && summary.shards <= LIVE;
+      shards: shards.map(readable).sort((a, b) => a.start < b.start ? -1 : 1) };
     api.know(seen.nodes); heard = api.now();
     $('gate').hidden = true; document.body.classList.remove('stale', 'blank'); if (first) pulse.draw();
     if (!tape && turn % 5 === 0) keyspaces.refresh();
     vitals.measure(); // the next beat shows the result
-    paint();
+    paint(); surveys(); data.counted(summary.keys);
     if (fresh.length || first) {
       if (!tape && !first) fresh.forEach(e => {
         const n = seen.nodes.find(n => n.id === e.node), at = e.kind === 'node-dead' && n ? n.last_seen : e.time; // it died before it was declared dead
@@ -158,15 +198,15 @@ async function beat() {
       });
       events = (tape ? fresh : [...events, ...fresh]).slice(-EVENTS); stories();
     }
-    if (first) await data.browse('');
+    if (first) await data.start(['']);
   } catch (e) { failed(e); }
 }
 
 /** ask shows the form for a token. Nothing is asked of the cluster until it is sent. */
 function ask(status) {
-  locked = true; seen = null;
+  locked = true; seen = roots = null;
   speak({ level: 'locked', title: status === 403 ? 'This token may not see the cluster.' : api.token ? 'This token is not valid.' : 'This cluster needs a token.',
-    sub: 'Paste one that may read all keys. It stays in this tab.' });
+    sub: 'Paste one here. It stays in this tab.' });
   const input = h('input', { type: 'password', 'aria-label': 'Token', placeholder: 'qrt_…', autocomplete: 'off' });
   $('gate').replaceChildren(h('div', { class: 'enter' }, input, h('button', { class: 'main' }, 'Open')),
     h('p', {}, 'No token yet? This command creates one:'), command('quorate token create --role reader --name console'));

@@ -1,8 +1,9 @@
 // Everything the page says, in one place. All functions are pure.
 const nf = new Intl.NumberFormat('en');
 export const number = n => nf.format(Math.round(n));
+export const rate = n => n > 0 && n < 9.95 ? Math.max(0.1, n).toFixed(1) : number(n);
 export const count = (n, one, many = one + 's') => `${number(n)} ${n === 1 ? one : many}`;
-export const bytes = n => { const u = ['B', 'KB', 'MB', 'GB', 'TB']; let i = 0; while (n >= 1000 && i < 4) { n /= 1024; i++; } return `${n < 10 && i > 1 ? n.toFixed(1) : Math.round(n)} ${u[i]}`; };
+export const bytes = n => { const u = ['B', 'KiB', 'MiB', 'GiB', 'TiB']; let i = 0; while (n >= 1000 && i < 4) { n /= 1024; i++; } return `${n < 10 && i > 1 ? n.toFixed(1) : Math.round(n)} ${u[i]}`; };
 export const span = ms => { const s = Math.max(1, Math.round(ms / 1000)); return s < 90 ? `${s} s` : s < 5400 ? `${Math.round(s / 60)} min` : s < 129600 ? `${Math.round(s / 3600)} h` : `${Math.round(s / 86400)} days`; };
 export const clock = ms => new Date(ms).toISOString().slice(11, 19);
 /** until gives where a shard ends. A folder that it shares with the beginning is left out where room is short. */
@@ -12,6 +13,8 @@ export const until = s => {
   return (s.start || 'first key').length + s.end.length > 18 && folder && s.end.startsWith(folder) ? s.end.slice(folder.length) : s.end;
 };
 export const range = s => `${s.start || 'first key'} … ${until(s)}`;
+/** readable gives a shard whose borders are not UTF-8 some readable ones. */
+export const readable = s => ({ ...s, binary: s.start == null, start: s.start ?? atob(s.start_b64 || ''), end: s.end ?? (s.end_b64 && atob(s.end_b64)) });
 const seconds = text => { const m = /^(?:(\d+)h)?(?:(\d+)m)?(?:([\d.]+)s)?$/.exec(text || ''); return m ? (m[1] | 0) * 3600 + (m[2] | 0) * 60 + Number(m[3] || 0) : 0; };
 const list = names => names.length < 2 ? names.join('') : names.length > 3 ? `${names.length} machines` : names.slice(0, -1).join(', ') + ' and ' + names.at(-1);
 
@@ -23,7 +26,7 @@ export function digest({ nodes, shards, summary, config }, now) {
   const worst = Math.min(rf, ...shards.map(living)), short = s => living(s) < rf;
   const counts = summary?.shards > shards.length ? {
     total: summary.shards, lost: summary.without_quorum, unled: summary.without_leader, short: summary.under_replicated, moving: summary.changing,
-    worst: summary.fewest_replicas, mixed: summary.under_replicated > 1, empty: !summary.keys,
+    worst: summary.fewest_replicas, mixed: summary.under_replicated > 1 && summary.fewest_replicas < rf - 1, empty: !summary.keys,
   } : {
     total: shards.length, lost: count(s => !quorum(s)), unled: count(s => quorum(s) && !alive.has(s.leader)), short: count(short), moving: count(s => s.change),
     worst, mixed: shards.some(s => short(s) && living(s) > worst), empty: !shards.some(s => s.keys),
@@ -44,13 +47,15 @@ const spare = (copies, more = '') => {
  * alarm; what still holds comes after it. */
 export function headline(d) {
   const gone = list(d.dead.map(n => n.name)), what = count(d.total, 'shard'), silent = gone && `${gone} stopped answering.`;
-  if (d.lost) return { level: 'bad', alarm: `${count(d.lost, 'shard')} cannot be served.`, title: d.lost < d.total ? 'All others are.' : '',
+  if (d.lost) return { level: 'bad', alarm: d.lost < d.total ? `${number(d.lost)} of ${what} cannot be served.` : 'No shard can be served.', title: '',
     sub: d.dead.length && d.dead.every(n => !n.last_seen) ? 'Too few machines answer each other, and it is not known which do. The shards are served again when enough are back.'
       : `Too many of their copies are on machines that do not answer${gone && ': ' + gone}. They are served again when enough of these are back.` };
   if (d.unled) return { level: 'warn', alarm: silent, title: `${count(d.unled, 'shard')} ${d.unled > 1 ? 'choose' : 'chooses'} a new leader.`,
     sub: 'This takes about a second. Requests wait for it meanwhile.' };
   if (d.short) {
-    const left = `${number(d.short)} of ${what} ${d.short > 1 ? 'have' : 'has'} ${d.mixed ? 'at least ' : ''}${d.worst} of ${d.rf} copies${gone && ' left'}, enough to read and write.`;
+    const why = gone ? ` without ${gone}` : d.nodes.length < d.rf ? `, because the cluster has only ${count(d.nodes.length, 'machine')}` : '';
+    const which = d.short < d.total ? `${number(d.short)} of ${what} ${d.short > 1 ? 'lack' : 'lacks'}` : 'Every shard lacks';
+    const left = `${which} ${d.worst < d.rf - 1 ? 'copies' : 'a copy'}${why}. ${d.short > 1 ? 'Each' : 'It'} still has ${d.mixed ? 'at least ' : ''}${d.worst} of ${d.rf}, enough to read and write.`;
     const next = d.moving ? ' New ones are being made now.' : !gone ? '' : d.grace > 500 ? ` New ones are made in ${span(d.grace)}, unless ${gone} ${d.dead.length > 1 ? 'return' : 'returns'}.` : ' New ones are made where there is room.';
     return { level: gone ? 'warn' : 'ok', alarm: silent, title: gone ? 'Everything is still served.' : 'All data is served, with fewer copies than wanted.', sub: left + next };
   }
@@ -60,6 +65,12 @@ export function headline(d) {
   return { level: 'ok', title: d.moving ? 'All data is served. Some of it moves to even out the load.' : 'All data is served, and every copy is in place.',
     sub: `Your keys are split into ${what}. Each shard is kept ${where}` };
 }
+
+/** limited is the headline for a token that may not see the cluster, given the prefixes that it allows. */
+export const limited = roots => ({ level: 'limited',
+  title: !roots.length ? 'This token allows no keys that the page can show.' : roots[0] === '' ? 'This token does not allow all keys.'
+    : `This token allows the keys under ${roots.length > 3 ? `${roots.length} prefixes` : list(roots)}`,
+  sub: 'To see machines and shards as well, use a token that may read all keys.' });
 
 /** advice is the line under the sentence: what a person can do, each with the command that does it. */
 export function advice(problems, nodes) {
@@ -74,7 +85,7 @@ export function advice(problems, nodes) {
   }
   for (const p of problems) if (!/^nothing\b/.test(p.help) && !(dead.length && follows.test(p.code))) kinds.set(p.code, [...(kinds.get(p.code) || []), p]);
   for (const [p, ...more] of kinds.values())
-    out.push({ say: `${cap(p.summary)}${more.length ? `, and ${more.length} more like it` : ''}. ${cap(p.help)}${p.command ? ':' : '.'}`, command: p.command });
+    out.push({ say: `${cap(p.summary)}${p.key ? `; the key is ${p.key}` : ''}${more.length ? `, and ${more.length} more like it` : ''}. ${cap(p.help)}${p.command ? ':' : '.'}`, command: p.command });
   return out.length ? out.slice(0, 4) : [{ say: 'Nothing needs you.' }];
 }
 
@@ -109,7 +120,7 @@ export function fold(events) {
 
 /** tell makes a sentence of an event: parts of text, with names and keys marked. */
 export function tell(e, node, shard) {
-  const n = { b: node(e.node) || 'a machine' }, s = e.more ? `${e.more + 1} shards` : { k: shard(e.shard) };
+  const n = { b: node(e.node) || 'a machine' }, s = e.more ? `${e.more + 1} shards` : { shard: e.shard, k: shard(e.shard) };
   switch (e.kind) {
     case 'node-dead': return { sign: 'bad', parts: [n, ' stopped answering'] };
     case 'node-back': return { sign: 'good', parts: [n, ' is back'] };
