@@ -41,10 +41,13 @@
 //
 //	logs.go, logstore.go          the node's log stores; one replica's log
 //	logsize.go, logbudget.go      measure and truncate logs (R10)
+//	followers.go                  which entries the members still need
 //	snapshot.go, save.go          take snapshots; retry a failed flush (R15)
 //	snapshot_files.go             snapshots that are stored as files
 //	snapshot_send.go, snapshot_receive.go, snapshot_wire.go
 //	                              stream and stage snapshots (R11)
+//	snapshot_resume.go            continue an interrupted transfer
+//	throttle.go                   slow writes that would outrun a transfer
 //
 // Failures:
 //

@@ -25,6 +25,10 @@ func (h *Host) handle() {
 		peer.MethodTimeoutNow:    h.addressed((*Replica).handleTimeoutNow),
 		peer.MethodSnapshotChunk: h.addressed((*Replica).handleChunk),
 		peer.MethodReadIndex:     h.addressed((*Replica).handleReadIndex),
+
+		peer.MethodLogNeeded:        h.addressed((*Replica).handleLogNeeded),
+		peer.MethodKeepImage:        h.addressed((*Replica).handleKeepImage),
+		peer.MethodSnapshotPosition: h.addressed((*Replica).handlePosition),
 	} {
 		h.opts.Mesh.Handle(method, plantHandler(h, method, handler))
 	}

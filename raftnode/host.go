@@ -238,7 +238,7 @@ func (h *Host) newReplica(record Record, machine StateMachine, store LogStore) *
 		files:   h.filesOf(record.ID),
 	}
 	r.store = newLogStore(r, store)
-	r.snaps = &snapshots{r: r, sending: map[int]time.Time{}}
+	r.snaps = &snapshots{r: r, streams: map[*imageStream]bool{}}
 	r.proposer.queue.wake = make(chan struct{}, 1)
 	r.proposer.turn = make(chan struct{}, 1)
 	r.reader.r, r.proposer.r, r.repair.r = r, r, r

@@ -1,23 +1,23 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 // LogBudget bounds the logs of all data replicas of a node together, in bytes.
 type LogBudget struct {
 	// Usual is the size at which the logs are truncated.
 	Usual int64
-	// Most is the size up to which leaders keep entries for followers that are catching up.
-	// Beyond it, those followers need a snapshot.
+	// Most is the size up to which entries are kept for members that are catching up. Beyond it,
+	// those of the shards with the largest logs need a snapshot.
 	Most int64
 }
 
@@ -32,9 +32,9 @@ const (
 	// too, so that a node without writes returns the space.
 	trimEvery = 30 * time.Second
 	trimShare = 4
-	// followerWait is how long a leader keeps entries for a follower that makes no progress. It
-	// covers the restart of a node.
-	followerWait = time.Minute
+	// trailingEntries is how many entries a truncation leaves at most, unless a member of a data shard needs
+	// more.
+	trailingEntries = 8192
 	// snapshotsAtOnce bounds the replicas that take a snapshot together. They share a flush of the
 	// database and a sync of the log.
 	snapshotsAtOnce = 64
@@ -48,6 +48,8 @@ type logBudget struct {
 	bytes  atomic.Int64  // of all logs
 	next   atomic.Int64  // the size at which they are truncated next
 	passed chan struct{} // holds a value when bytes has passed next
+
+	transfers atomic.Int64 // snapshots that are being sent
 }
 
 func newLogBudget(limits func() LogBudget) *logBudget {
@@ -67,6 +69,9 @@ func (b *logBudget) add(bytes int64) {
 
 // exhausted reports whether the logs are too large to keep entries for followers.
 func (b *logBudget) exhausted() bool { return b.bytes.Load() > b.limits().Most }
+
+// transferRoom returns how large the log of a shard may become while a follower is being rebuilt.
+func (b *logBudget) transferRoom() int64 { return b.limits().Most / max(b.transfers.Load(), 1) }
 
 // LogBytes returns the size of the entries in the logs of all data replicas.
 func (h *Host) LogBytes() int64 { return h.logs.bytes.Load() }
@@ -112,8 +117,10 @@ func (h *Host) takeSnapshots(limits LogBudget, over bool) (took bool) {
 	sizes := make([]int64, len(replicas))
 	for i, r := range replicas {
 		sizes[i] = r.store.size.total()
+		r.snaps.tendKept()
 	}
 	share := fairShare(sizes, limits.Usual/keptShare)
+	regardless := overflowing(replicas, sizes, h.LogBytes(), limits.Most)
 	var group errgroup.Group
 	group.SetLimit(snapshotsAtOnce)
 	var left atomic.Int64 // of the entries that were there at the start
@@ -121,12 +128,12 @@ func (h *Host) takeSnapshots(limits LogBudget, over bool) (took bool) {
 	for i, r := range replicas {
 		due := r.sinceSnapshot.Load() >= h.opts.Timing.SnapshotEntries || over && r.record.Kind == Durable && sizes[i] > share ||
 			r.saves.abandoned(time.Now())
-		if now := time.Now(); !due || r.failure() != nil || r.snaps.protected(now) || !r.saves.due(now) {
+		if now := time.Now(); !due || r.failure() != nil || !r.saves.due(now) {
 			continue
 		}
 		took = true
 		group.Go(func() error {
-			freed, err := r.snapshot(h.ctx, share)
+			freed, err := r.snapshot(h.ctx, share, regardless[r])
 			if r.record.Kind == Durable {
 				left.Add(-freed)
 			}
@@ -144,6 +151,32 @@ func (h *Host) takeSnapshots(limits LogBudget, over bool) (took bool) {
 	return took
 }
 
+// overflowing returns the replicas whose logs are truncated without regard to their members, so that
+// all logs fit into three quarters of the limit again. The largest come first, and those with a transfer
+// last: the fewer shards need a snapshot, the better.
+func overflowing(replicas []*Replica, sizes []int64, total, limit int64) map[*Replica]bool {
+	if total <= limit {
+		return nil
+	}
+	order := make([]int, len(replicas))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(sizes[b], sizes[a]) })
+	chosen := map[*Replica]bool{}
+	for _, transfers := range []bool{false, true} {
+		if transfers && total <= limit {
+			break
+		}
+		for _, i := range order {
+			if r := replicas[i]; total > limit/4*3 && r.record.Kind == Durable && transfers == (r.snaps.needed() != noEntry) {
+				chosen[r], total = true, total-sizes[i]
+			}
+		}
+	}
+	return chosen
+}
+
 // fairShare returns the largest size to which all of sizes can be capped so that their sum is at
 // most total.
 func fairShare(sizes []int64, total int64) int64 {
@@ -158,10 +191,19 @@ func fairShare(sizes []int64, total int64) int64 {
 }
 
 // truncate removes the start of the log, as far as the state is on disk (R10), and returns its
-// size. It leaves at most Timing.TrailingEntries entries, and of those it leaves keep bytes and what
-// followers still need. The entry of the flushed state always stays (hashicorp/raft #86).
-func (s *logStore) truncate(keep int64) (int64, error) {
+// size. It leaves keep bytes, and unless it is regardless, what other members and transfers still need.
+// The entry of the flushed state always stays (hashicorp/raft #86).
+func (s *logStore) truncate(inst *adapter.Instance, keep int64, regardless bool) (int64, error) {
 	r := s.r
+	needed, err := s.neededByMembers(inst)
+	if err != nil {
+		return 0, err
+	}
+	if regardless {
+		needed = noEntry
+		r.followers.giveUp()
+		r.snaps.giveUp()
+	}
 	first, err := s.FirstIndex()
 	if err != nil {
 		return 0, err
@@ -170,62 +212,15 @@ func (s *logStore) truncate(keep int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	var from uint64 // the first entry that stays
+	lastOf := func(entries int64) uint64 { return last + 1 - min(last, uint64(entries)) }
+	from := lastOf(trailingEntries) // the first entry that stays
 	if r.record.Kind == Durable {
-		from = s.size.within(keep)
+		from = min(max(from, s.size.within(keep)), needed)
 	}
-	if !r.host.logs.exhausted() {
-		from = min(from, r.followers.needed(first, time.Now()))
-	}
-	from = max(from, last+1-min(last, uint64(r.host.opts.Timing.TrailingEntries)))
-	if from = min(from, last, r.snaps.Flushed().Index); from <= first {
+	from = max(from, lastOf(r.host.opts.Timing.TrailingEntries))
+	if from = min(from, last, r.snaps.Flushed().Index, r.snaps.needed()); from <= first {
 		return 0, nil
 	}
 	freed := s.size.through(from - 1)
 	return freed, s.DeleteRange(first, from-1)
-}
-
-// followers records where in its log a leader's followers are.
-type followers struct {
-	mu sync.Mutex
-	at map[kv.ServerID]followerAt
-}
-
-type followerAt struct {
-	index uint64    // the entry that the next append follows
-	moved time.Time // when it last made progress, or had everything
-}
-
-// note records that a follower is sent what follows an entry. current reports that nothing does.
-func (f *followers) note(id kv.ServerID, index uint64, current bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if old, known := f.at[id]; known && old.index == index && !current {
-		return
-	}
-	if f.at == nil {
-		f.at = map[kv.ServerID]followerAt{}
-	}
-	f.at[id] = followerAt{index, time.Now()}
-}
-
-// needed returns the oldest entry that a follower needs, among those from first on. Followers that
-// have made no progress for followerWait do not count.
-func (f *followers) needed(first uint64, now time.Time) uint64 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	oldest := ^uint64(0)
-	for _, at := range f.at {
-		if at.index >= first && now.Sub(at.moved) < followerWait {
-			oldest = min(oldest, at.index)
-		}
-	}
-	return oldest
-}
-
-// forget is called when the replica does not lead.
-func (f *followers) forget() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	clear(f.at)
 }

@@ -80,9 +80,10 @@ func TestFollowersThatCatchUp(t *testing.T) {
 		away      time.Duration
 		snapshots bool
 	}{
-		"restart":   {64, 5 * time.Second, false},
-		"long away": {64, followerWait + 2*trimEvery, true},
-		"too much":  {200, 5 * time.Second, true},
+		"restart":     {64, 5 * time.Second, false},
+		"ten minutes": {64, 10 * time.Minute, false},
+		"long away":   {64, followerWait + 2*trimEvery, true},
+		"too much":    {200, 5 * time.Second, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var received atomic.Bool
@@ -110,6 +111,32 @@ func TestFollowersThatCatchUp(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Any replica may lead when a member returns, so all of them keep what it needs, however many entries
+// that is.
+func TestNextLeaderHasTheLogForAnAbsentMember(t *testing.T) {
+	var received atomic.Bool
+	bubbleWith(t, 3, Durable, func(o *Options) {
+		o.LogBudget = func() LogBudget { return LogBudget{Usual: 256 << 10, Most: 64 << 20} }
+		o.Hooks.SnapshotReceived = func(kv.ServerID, int64, time.Duration, error) { received.Store(true) }
+	}, func(c *testCluster) {
+		c.mustPut(c.leader(), "k", "first")
+		absent := c.leader().id.Node
+		c.down(absent)
+		for range 2 {
+			l := c.leader()
+			for range trailingEntries/2 + 100 {
+				c.mustPut(l, "k", "v")
+			}
+			pause(2 * time.Second)
+			c.lead(c.replica(6 - absent - l.id.Node))
+		}
+		c.up(absent)
+		if c.converged(); received.Load() {
+			t.Error("the member received a snapshot")
+		}
+	})
 }
 
 // TestLogsShareOneBudget: no shard writes enough for a snapshot of its own. The files of the logs must

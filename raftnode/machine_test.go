@@ -12,6 +12,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/quorate-db/quorate/internal/staging"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -237,7 +238,7 @@ func (s *testStaged) Install() error {
 	return nil
 }
 
-// testImage is padded to more chunks than a window has.
+// testImage is padded to more chunks than a window has, unless it continues a transfer.
 type testImage struct {
 	applied kv.Applied
 	data    []byte
@@ -248,7 +249,10 @@ func (i *testImage) Close() error        { return nil }
 
 func (i *testImage) WriteTo(w io.Writer) (int64, error) {
 	out := binary.LittleEndian.AppendUint64(nil, uint64(len(i.data)))
-	out = append(append(out, i.data...), bytes.Repeat([]byte("pad"), 1<<20)...)
+	out = append(out, i.data...)
+	if rest, ok := w.(*staging.Continuation); !ok || len(rest.Position) == 0 {
+		out = append(out, bytes.Repeat([]byte("pad"), 1<<20)...)
+	}
 	n, err := w.Write(out)
 	return int64(n), err
 }

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/time/rate"
 
+	"github.com/quorate-db/quorate/internal/staging"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
@@ -61,8 +63,10 @@ type Options struct {
 	Room func() error
 	// Reserve, if not nil, takes some entries although Room returns an error.
 	Reserve Reserve
-	Logger  *slog.Logger
-	Hooks   Hooks
+	// Resume lets interrupted transfers of a state continue. Without it they begin again.
+	Resume staging.Resume
+	Logger *slog.Logger
+	Hooks  Hooks
 }
 
 // Timing is everything that is measured in time. The zero value of a field is its
@@ -78,8 +82,8 @@ type Timing struct {
 	// SnapshotEntries is after how many applied entries a snapshot is taken, unless the logs
 	// have passed their budget before; 16384.
 	SnapshotEntries int64
-	// TrailingEntries is how many entries a snapshot leaves in the log at most, for
-	// followers that are a little behind; 8192.
+	// TrailingEntries is how many entries a snapshot leaves in the log at most, also for
+	// followers that need more; no limit for data shards.
 	TrailingEntries int64
 }
 
@@ -100,7 +104,7 @@ func (t *Timing) setDefaults() {
 		t.SnapshotEntries = 16384
 	}
 	if t.TrailingEntries == 0 {
-		t.TrailingEntries = 8192
+		t.TrailingEntries = math.MaxInt64
 	}
 }
 

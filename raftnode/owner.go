@@ -46,8 +46,10 @@ func (o owner) Replaced() {
 	o.r.giveUp(fmt.Errorf("%w: another shard has replaced this one", ErrGone))
 }
 
-func (o owner) Replicating(to kv.ServerID, index uint64, current bool) {
-	o.r.followers.note(to, index, current)
+func (o owner) Replicated(to kv.ServerID, term, index uint64, bytes int) {
+	if r := o.r; r.followers.confirm(to, term, index, r.machine.Applied) && r.record.Kind == Durable {
+		o.throttle.caughtUp(int64(bytes), r.store.size.total(), r.host.logs.transferRoom())
+	}
 }
 
 // Apply applies committed entries. After the first failure it applies nothing more (R12): skipping an
@@ -59,7 +61,7 @@ func (o owner) Apply(entries []kv.Entry, undecodable error) []kv.EntryResult {
 	}
 	start := time.Now()
 	r.proposer.load.applying.Begin()
-	results, err := r.machine.Apply(entries)
+	results, err := r.snaps.apply(entries)
 	r.proposer.load.applying.End()
 	if err == nil && len(results) != len(entries) {
 		err = fmt.Errorf("the machine answered %d of %d entries", len(results), len(entries))

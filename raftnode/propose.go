@@ -171,6 +171,7 @@ func (w *proposer) gather() *group {
 			continue // startTerm wakes us
 		}
 		w.followDistance()
+		w.r.snaps.throttle.wait(w.r.ctx)
 		members := w.queue.take()
 		if len(members) == 0 {
 			continue
@@ -182,6 +183,7 @@ func (w *proposer) gather() *group {
 			g.after = max(g.after, p.after)
 			g.last = g.last || p.last
 		}
+		w.r.snaps.throttle.spend(g.bytes)
 		return g
 	}
 }

@@ -280,12 +280,13 @@ func (x *repair) carryState(inst *adapter.Instance, term uint64, to kv.ServerID,
 	if err := r.WaitApplied(ctx, max(index, inst.CommitIndex())); err != nil {
 		return err
 	}
-	at, data, err := r.snaps.OpenImage()
+	data, err := r.snaps.openCurrent() // a kept image would be too old
 	if err != nil {
 		return err
 	}
-	_, err = r.snaps.SendSnapshot(inst, to, adapter.Snapshot{Term: term, LastIndex: at.Index, LastTerm: at.Term, Data: data})
-	return errors.Join(err, data.Close())
+	defer data.Close()
+	_, err = r.snaps.send(inst, to, term, data)
+	return err
 }
 
 // errStateMissing marks the reasons for which Raft cannot start from the machine's state.

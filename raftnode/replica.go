@@ -431,6 +431,7 @@ func (r *Replica) close(ctx context.Context) error {
 		return err // its goroutines may still use the log
 	}
 	r.wg.Wait()
+	r.snaps.replaceKept(nil, time.Time{})
 	close(r.ended)
 	r.mu.Lock()
 	r.closed = true

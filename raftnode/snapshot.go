@@ -6,32 +6,30 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/staging"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
-const (
-	// A snapshot that is being sent keeps the log from being truncated, because the follower needs what
-	// follows it: until it has made no progress for sendingProtects, or the node's logs have
-	// exhausted their budget.
-	sendingProtects = 10 * time.Minute
-)
-
 // snapshots stores nothing: a replica's snapshot is its
 // state at the last flushed applied record (R9), and a follower is sent the state of the
-// moment.
+// moment, or the one with which its transfer began.
 type snapshots struct {
 	r *Replica
 
 	mu      sync.Mutex
-	flushed kv.Applied        // the newest applied record that is on disk
-	sending map[int]time.Time // snapshots that are being sent, by a number of theirs: when last read
-	nextKey int
+	flushed kv.Applied            // the newest applied record that is on disk
+	streams map[*imageStream]bool // false once the log was truncated without regard to it
+	kept    keptImage
+
+	wanted   atomic.Uint64 // the index of the image that the leader has asked to keep; 0 = none
+	throttle throttle
 }
 
-// errSending: no snapshot is taken while one is sent.
+// errSending is returned by Replica.Snapshot while a snapshot is sent.
 var errSending = errors.New("a snapshot is being sent to a follower, which needs the log that follows it")
 
 // Flushed returns the newest applied record that is on disk.
@@ -41,73 +39,138 @@ func (s *snapshots) Flushed() kv.Applied {
 	return s.flushed
 }
 
-// OpenImage returns the current state.
+// OpenImage returns the state for a follower.
 func (s *snapshots) OpenImage() (kv.Applied, io.ReadCloser, error) {
-	image, err := s.r.machine.Image()
-	if err != nil {
-		return kv.Applied{}, nil, fmt.Errorf("replica %s: image: %w", s.r.id, err)
+	open := s.openCurrent
+	if large := s.r.host.opts.Resume.Large; large != nil && s.r.record.Kind == Durable && large(s.r.id.Shard) {
+		open = s.openLarge
 	}
-	applied := image.Applied()
-	return applied, s.stream(image), nil
+	stream, err := open()
+	if err != nil {
+		return kv.Applied{}, nil, err
+	}
+	return stream.image.applied, stream, nil
 }
 
-// stream reads an image, which writes itself, and keeps the log from being truncated
-// until it is closed.
-func (s *snapshots) stream(image Image) io.ReadCloser {
+func (s *snapshots) openCurrent() (*imageStream, error) {
+	image, err := s.r.machine.Image()
+	if err != nil {
+		return nil, fmt.Errorf("replica %s: image: %w", s.r.id, err)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	key := s.nextKey
-	s.nextKey++
-	s.sending[key] = time.Now()
-	r, w := io.Pipe()
-	stream := &imageStream{PipeReader: r, s: s, key: key, ended: make(chan struct{})}
-	go func() {
-		defer close(stream.ended)
-		_, err := image.WriteTo(w)
-		w.CloseWithError(errors.Join(err, image.Close()))
-	}()
+	return s.streamLocked(share(image)), nil
+}
+
+// sharedImage is an image that is closed when its last user releases it.
+type sharedImage struct {
+	Image
+	applied kv.Applied
+	users   atomic.Int32
+}
+
+func share(image Image) *sharedImage { return &sharedImage{Image: image, applied: image.Applied()} }
+
+func (im *sharedImage) release() {
+	if im.users.Add(-1) == 0 {
+		_ = im.Close() // nothing depends on it
+	}
+}
+
+// imageStream reads an image, which writes itself. It keeps the log after the image from being truncated
+// until it is closed. One goroutine uses it.
+type imageStream struct {
+	s        *snapshots
+	image    *sharedImage
+	again    bool   // the image was kept, so a follower may have a part of it
+	position []byte // where to begin; set before the first Read
+
+	pipe   *io.PipeReader // nil before the first Read
+	ended  chan struct{}
+	closed bool
+}
+
+func (s *snapshots) streamLocked(im *sharedImage) *imageStream {
+	im.users.Add(1)
+	s.r.host.logs.transfers.Add(1)
+	stream := &imageStream{s: s, image: im}
+	s.streams[stream] = true
 	return stream
 }
 
-// imageStream is an image that is being read.
-type imageStream struct {
-	*io.PipeReader
-	s     *snapshots
-	key   int
-	ended chan struct{}
-}
-
-// Read records the follower's progress.
 func (i *imageStream) Read(p []byte) (int, error) {
-	i.s.mu.Lock()
-	i.s.sending[i.key] = time.Now()
-	i.s.mu.Unlock()
-	return i.PipeReader.Read(p)
+	if i.pipe == nil {
+		r, w := io.Pipe()
+		i.pipe, i.ended = r, make(chan struct{})
+		go func() {
+			defer close(i.ended)
+			_, err := i.image.WriteTo(&staging.Continuation{Writer: w, Position: i.position})
+			w.CloseWithError(err)
+		}()
+	}
+	return i.pipe.Read(p)
 }
 
-// Close ends the writer and waits for it.
+// arrived records that the follower has taken n more bytes, and total in all.
+func (i *imageStream) arrived(n, total int64) {
+	s, r := i.s, i.s.r
+	s.mu.Lock()
+	if s.kept.image == i.image {
+		s.kept.progress = time.Now()
+	}
+	protected := s.streams[i]
+	s.mu.Unlock()
+	if protected && r.record.Kind == Durable {
+		s.throttle.sent(n, total, r.store.size.total(), r.host.logs.transferRoom())
+	}
+}
+
+// Close ends the writer and waits for it. Closing again does nothing.
 func (i *imageStream) Close() error {
-	_ = i.PipeReader.Close() // never fails
-	<-i.ended
+	if i.closed {
+		return nil
+	}
+	if i.closed = true; i.pipe != nil {
+		_ = i.pipe.Close() // never fails
+		<-i.ended
+	}
+	i.image.release()
+	i.s.r.host.logs.transfers.Add(-1)
 	i.s.mu.Lock()
 	defer i.s.mu.Unlock()
-	delete(i.s.sending, i.key)
+	delete(i.s.streams, i)
 	return nil
 }
 
-// protected reports whether a snapshot is being sent that needs the log.
-func (s *snapshots) protected(now time.Time) bool {
-	if s.r.record.Kind == Durable && s.r.host.logs.exhausted() {
-		return false
-	}
+// needed returns the index of the oldest image that is being sent or kept. Its receiver needs the log
+// from there on.
+func (s *snapshots) needed() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, progress := range s.sending {
-		if now.Sub(progress) < sendingProtects {
-			return true
+	oldest := uint64(noEntry)
+	if s.kept.image != nil {
+		oldest = s.kept.image.applied.Index
+	}
+	for stream, protected := range s.streams {
+		if protected {
+			oldest = min(oldest, stream.image.applied.Index)
 		}
 	}
-	return false
+	return oldest
+}
+
+// giveUp stops keeping the log for transfers.
+func (s *snapshots) giveUp() {
+	s.replaceKept(nil, time.Time{})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for stream, protected := range s.streams {
+		if protected {
+			s.throttle.overrun()
+			s.r.log.Warn("the log has outgrown its share of the disk during a transfer; the follower will need another one")
+		}
+		s.streams[stream] = false
+	}
 }
 
 // flushedTo notes that the state is on disk at least up to an applied record.
@@ -128,9 +191,6 @@ func (s *snapshots) BeginFlush() (adapter.Flush, error) {
 	}
 	if s.r.standing.get().Halted() {
 		return nil, errors.New("the state is damaged and is being replaced")
-	}
-	if s.protected(time.Now()) {
-		return nil, errSending
 	}
 	p := &stateFlush{s: s, applied: s.r.machine.Applied(), start: time.Now()}
 	p.entries = s.r.sinceSnapshot.Swap(0)
@@ -186,18 +246,19 @@ func (p *stateFlush) Release() {
 // Snapshot has the state put on disk and the log truncated. It returns when that is
 // done; having nothing new is no error.
 func (r *Replica) Snapshot(ctx context.Context) error {
-	_, err := r.snapshot(ctx, r.host.logs.limits().Usual/keptShare)
+	if r.snaps.needed() != noEntry {
+		return withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone, "replica %s: snapshot: %w", r.id, errSending))
+	}
+	_, err := r.snapshot(ctx, r.host.logs.limits().Usual/keptShare, r.host.logs.exhausted())
 	return err
 }
 
-// snapshot is Snapshot that leaves keep bytes of the log. It returns the size of what it removed.
-func (r *Replica) snapshot(ctx context.Context, keep int64) (int64, error) {
+// snapshot is Snapshot that leaves keep bytes of the log, and unless it is regardless, what other members
+// need. It returns the size of what it removed.
+func (r *Replica) snapshot(ctx context.Context, keep int64, regardless bool) (int64, error) {
 	inst := r.inst.Load()
 	if inst == nil || r.failure() != nil || !inst.Begin() {
 		return 0, r.errStopped()
-	}
-	if _, leads := inst.Leading(); !leads {
-		r.followers.forget()
 	}
 	var freed int64
 	done := make(chan error, 1)
@@ -205,7 +266,7 @@ func (r *Replica) snapshot(ctx context.Context, keep int64) (int64, error) {
 		defer inst.End()
 		err := inst.Flush()
 		if err == nil {
-			freed, err = r.store.truncate(keep)
+			freed, err = r.store.truncate(inst, keep, regardless)
 		}
 		done <- err
 	})

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/staging"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
 )
@@ -38,6 +39,7 @@ type stage struct {
 	ctx    context.Context // ends when a newer leader sends its own
 
 	// Owned by the goroutine:
+	before   int64 // bytes that earlier transfers have brought
 	offset   uint64
 	sum      hash.Hash32
 	complete bool           // the last chunk was taken
@@ -105,10 +107,7 @@ func (r *Replica) stageChunk(call stageCall) error {
 			return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "replica %s: chunks are waiting", r.id)
 		}
 	case r.stage != nil:
-		if call.c.term > r.stage.leader {
-			r.stage.cancel() // its sender no longer leads
-		}
-		return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "replica %s is receiving another snapshot", r.id)
+		return r.stage.refuse(call.c.term)
 	case call.c.offset > 0:
 		return kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "replica %s does not know the beginning of this snapshot", r.id)
 	case !r.saves.due(time.Now()):
@@ -135,11 +134,31 @@ func (r *Replica) stageChunk(call stageCall) error {
 	return nil
 }
 
+// refuse returns the error for another sender. If that leads in a later term, this stage ends.
+func (s *stage) refuse(term uint64) error {
+	if term > s.leader {
+		s.cancel()
+	}
+	return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "replica %s is receiving another snapshot", s.r.id)
+}
+
+// checkpoint returns how far the last transfer got, or the zero value.
+func (r *Replica) checkpoint() (c staging.Checkpoint) {
+	if load := r.host.opts.Resume.Checkpoint; load != nil && r.record.Kind == Durable {
+		c, _ = load(r.id.Shard)
+	}
+	return c
+}
+
 // run is the goroutine of a stage.
 func (s *stage) run() {
 	defer s.r.wg.Done()
 	defer s.r.host.stages.Release(1)
 	defer s.cancel()
+	if c := s.r.checkpoint(); c.Index == s.index {
+		s.before = c.Bytes
+		s.r.log.Info("continuing to receive the state", "index", s.index, "bytes", c.Bytes)
+	}
 	s.feed()
 	// A machine that does not read must not keep the replica from ending.
 	unblock := context.AfterFunc(s.ctx, func() { _ = s.pipe.CloseWithError(context.Canceled) }) // never fails
@@ -255,7 +274,7 @@ func (s *stage) handle(c *chunk) (chunkAnswer, error) {
 		}
 	}
 	s.offset += uint64(len(c.data))
-	s.r.received.Store(int64(s.offset))
+	s.r.received.Store(s.before + int64(s.offset))
 	if !c.last {
 		next.offset = s.offset
 		return next, nil

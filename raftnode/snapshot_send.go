@@ -40,6 +40,7 @@ type sending struct {
 	r    *Replica
 	from *adapter.Instance
 	to   kv.ServerID
+	data *imageStream
 	sum  hash.Hash32
 	next chunk // what follows the window; without data
 
@@ -63,30 +64,48 @@ type chunkReply struct {
 // there, or fails. The library calls it from the goroutine that replicates to
 // this one follower; heartbeats have another.
 func (snaps *snapshots) SendSnapshot(from *adapter.Instance, to kv.ServerID, m adapter.Snapshot) (newerTerm uint64, err error) {
-	r, start := snaps.r, time.Now()
-	s := &sending{r: r, from: from, to: to, sum: castagnoli()}
-	s.next = chunk{term: m.Term, stream: rand.Uint64(), index: m.LastIndex, lastTerm: m.LastTerm}
-	answer, err := s.run(m.Data)
+	data := m.Data.(*imageStream) // from OpenImage
+	defer data.Close()            // the library does so only after it has waited for the follower
+	followers := &snaps.r.followers
+	followers.set(to, m.Term, followerAt{lost: true})
+	if newerTerm, err = snaps.send(from, to, m.Term, data); err == nil && newerTerm == 0 {
+		followers.set(to, m.Term, followerAt{index: m.LastIndex, installed: true})
+	}
+	return newerTerm, err
+}
+
+// send is SendSnapshot without regard to the follower's place in the log.
+func (snaps *snapshots) send(from *adapter.Instance, to kv.ServerID, term uint64, data *imageStream) (newerTerm uint64, err error) {
+	r, start, at := snaps.r, time.Now(), data.image.applied
+	s := &sending{r: r, from: from, to: to, data: data, sum: castagnoli()}
+	s.next = chunk{term: term, stream: rand.Uint64(), index: at.Index, lastTerm: at.Term}
+	if data.again {
+		data.position, err = s.askPosition()
+	}
+	var answer chunkAnswer
+	if err == nil {
+		answer, err = s.run()
+	}
 	if hook := r.host.opts.Hooks.SnapshotSent; hook != nil {
 		hook(r.id, to.Node, int64(s.next.offset), time.Since(start), err)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("send the state at %d to %s: %w", m.LastIndex, to, err)
+		return 0, fmt.Errorf("send the state at %d to %s: %w", at.Index, to, err)
 	}
 	if answer.status == chunkStale {
 		return answer.term, nil
 	}
 	// It has the state at index, which is committed, so it agrees with this leader
 	// up to there, whatever its term is.
-	r.log.Info("a follower has installed the state", "to", to.Node, "index", m.LastIndex, "bytes", s.next.offset)
+	r.log.Info("a follower has installed the state", "to", to.Node, "index", at.Index, "bytes", s.next.offset)
 	return 0, nil
 }
 
 // run sends everything and returns the receiver's last answer. The first and the last chunk are
 // sent alone: one opens the snapshot at the receiver, the other completes it.
-func (s *sending) run(data io.Reader) (chunkAnswer, error) {
+func (s *sending) run() (chunkAnswer, error) {
 	for {
-		c, err := s.read(data)
+		c, err := s.read()
 		if err != nil {
 			return chunkAnswer{}, err
 		}
@@ -110,10 +129,10 @@ func (s *sending) run(data io.Reader) (chunkAnswer, error) {
 }
 
 // read returns the next chunk, no sooner than the node's rate limit allows.
-func (s *sending) read(data io.Reader) (chunk, error) {
+func (s *sending) read() (chunk, error) {
 	c := s.next
 	buf := s.buffer()
-	n, err := io.ReadFull(data, buf)
+	n, err := io.ReadFull(s.data, buf)
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		c.last = true
@@ -125,7 +144,9 @@ func (s *sending) read(data io.Reader) (chunk, error) {
 	if c.last {
 		c.sum = s.sum.Sum32()
 	}
-	s.next.offset += uint64(n)
+	if s.next.offset += uint64(n); c.offset > 0 { // the receiver has taken all but a window
+		s.data.arrived(int64(n), int64(s.next.offset))
+	}
 	return c, s.pace(n)
 }
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/quorate-db/quorate/internal/staging"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/store/engine"
@@ -47,7 +48,7 @@ type DB struct {
 	onShape func(ShapeEvent)
 
 	// life is held by whatever opens, drops or closes. Lock order: life, Replica.mu (a
-	// shard's before that of its right neighbour), installs, gate, mu.
+	// shard's before that of its right neighbour), installs, gate, partial.mu, mu.
 	life   sync.Mutex
 	closed bool // guarded by life
 
@@ -63,8 +64,9 @@ type DB struct {
 	// is cut out.
 	installs sync.RWMutex
 
-	images openImages
-	heads  *headCache
+	images  openImages
+	partial partialImages
+	heads   *headCache
 
 	// mu guards the set of replicas and the spaces that they refer to. It is held over the
 	// commit of any change to them.
@@ -94,7 +96,7 @@ func Open(o Options) (*DB, error) {
 	eng, err := engine.OpenPebble(engine.Options{
 		FS:            o.FS,
 		Dir:           o.FS.PathJoin(o.Dir, "engine"),
-		StagingDir:    o.FS.PathJoin(o.Dir, "staging"),
+		StagingDir:    staging.In(o.FS, o.Dir).Path,
 		CacheBytes:    o.CacheBytes,
 		MemtableBytes: o.MemtableBytes,
 		Split:         splitKey,
@@ -127,6 +129,14 @@ func (db *DB) recover(o Options) error {
 	present, listErr := listSpaces(db.eng)
 	if db.spaces, err = openSpaceIDs(o.FS, o.FS.PathJoin(o.Dir, "space-ids")); err != nil {
 		return err
+	}
+	if err := db.partial.open(staging.In(o.FS, o.Dir)); err != nil {
+		return err
+	}
+	if db.spaces.lost() { // their spaces may be handed out again
+		if err := db.discardPartial(true); err != nil {
+			return err
+		}
 	}
 	if db.spaces.lost() && (len(states)+len(present) > 0 || listErr != nil) {
 		if listErr != nil {

@@ -18,12 +18,16 @@ import (
 // First frameHeader with the state; then frameBlock with records in order, each
 // uvarint key length, key without its space, uvarint value length, sealed value;
 // last frameEnd with the number of records and the SHA-256 of the stream up to it.
+//
+// The rest of an image has frameResume with a position after its header, and then only the records
+// that follow the position. It is sent only to a receiver that has named that position.
 const (
 	imageMagic = "QUORIMG1"
 
 	frameHeader = 1
 	frameBlock  = 2
 	frameEnd    = 3
+	frameResume = 4
 
 	frameOverhead = 5
 	// blockBytes is where a block ends; one record may go beyond, so frameBytesMax is
@@ -135,6 +139,15 @@ func (f *frameReader) frame() (kind byte, content, before []byte, err error) {
 		return 0, nil, nil, fmt.Errorf("%w: a frame's checksum does not match", ErrImageCorrupt)
 	}
 	return kind, content, before, nil
+}
+
+// peek returns the kind of the next frame.
+func (f *frameReader) peek() (byte, error) {
+	b, err := f.read(1)
+	if err != nil {
+		return 0, err
+	}
+	return b[0], f.r.UnreadByte()
 }
 
 // end makes sure that nothing follows.

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 
+	"github.com/quorate-db/quorate/internal/staging"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/store/engine"
 )
@@ -27,9 +29,9 @@ type image struct {
 	of *Replica
 	st *state
 
-	mu   sync.Mutex
+	used atomic.Bool
+	mu   sync.RWMutex
 	snap engine.Snapshot // guarded by mu; nil once closed
-	used bool            // guarded by mu
 }
 
 // Image returns a view of the whole state for a snapshot, without copying it. The view keeps
@@ -60,23 +62,28 @@ func (r *Replica) image() (*image, error) {
 func (im *image) Applied() kv.Applied { return im.st.applied }
 
 func (im *image) WriteTo(w io.Writer) (int64, error) {
+	var position []byte
+	if rest, ok := w.(*staging.Continuation); ok {
+		position = rest.Position // a transfer may take several attempts
+	} else if im.used.Swap(true) {
+		return 0, errors.New("store: the image was written already")
+	}
 	f := newFrameWriter(w)
-	err := im.read(func() error { return writeImage(f, im.snap, im.st) })
+	err := im.read(func() error { return writeImage(f, im.snap, im.st, position) })
 	return f.written, err
 }
 
-// read calls a function that reads the image's snapshot. An image is read once.
+// read calls a function that reads the image's snapshot.
 func (im *image) read(do func() error) error {
 	if err := im.db.enter(); err != nil {
 		return err
 	}
 	defer im.db.leave()
-	im.mu.Lock()
-	defer im.mu.Unlock()
-	if im.snap == nil || im.used {
-		return errors.New("store: the image is closed or was written already")
+	im.mu.RLock()
+	defer im.mu.RUnlock()
+	if im.snap == nil {
+		return errors.New("store: the image is closed")
 	}
-	im.used = true
 	err := do()
 	if im.of != nil {
 		im.of.noteDamage(err)
@@ -84,13 +91,21 @@ func (im *image) read(do func() error) error {
 	return err
 }
 
-// writeImage writes a replica as if it had one space and one home.
-func writeImage(f *frameWriter, src iterSource, st *state) error {
+// writeImage writes a replica as if it had one space and one home. If position is in this
+// image, it writes only the records after it.
+func writeImage(f *frameWriter, src iterSource, st *state, position []byte) error {
 	if err := f.write([]byte(imageMagic)); err != nil {
 		return err
 	}
-	if err := f.frame(frameHeader, appendState(nil, st, false)); err != nil {
+	header := appendState(nil, st, false)
+	if err := f.frame(frameHeader, header); err != nil {
 		return err
+	}
+	after := keyAt(position, header)
+	if after != nil {
+		if err := f.frame(frameResume, position); err != nil {
+			return err
+		}
 	}
 	var block []byte
 	records := uint64(0)
@@ -102,7 +117,7 @@ func writeImage(f *frameWriter, src iterSource, st *state) error {
 		block = block[:0]
 		return err
 	}
-	err := walk(src, &st.layout, func(local, value []byte) error {
+	err := walkAfter(src, &st.layout, after, func(local, value []byte) error {
 		records++
 		block = binary.AppendUvarint(block, uint64(len(local)))
 		block = append(block, local...)

@@ -269,6 +269,9 @@ func (c *Reclaimer) Reclaim(ctx context.Context, urgent bool) (bool, error) {
 		return false, err
 	}
 	defer c.db.leave()
+	if err := c.db.discardPartial(urgent); err != nil {
+		return false, err
+	}
 	share, least := int64(wasteShare), int64(wasteTotalMin)
 	if urgent {
 		share, least = wasteShareUrgent, wasteBytesMin

@@ -208,7 +208,7 @@ func TestImageHoldsNoOldTables(t *testing.T) {
 		check(t, err)
 		defer mustClose(t, im)
 		read, obsolete := 0, int64(0)
-		check(t, walkPiece(im.snap, &im.st.pieces[0], func(_, value []byte) (err error) {
+		check(t, walkPieces(im.snap, im.st.pieces, nil, func(_, value []byte) (err error) {
 			if read == 0 {
 				err = db.eng.(engine.Compactor).Compact(t.Context(), []byte{rootState}, []byte{rootSpace + 1})
 			}

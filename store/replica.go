@@ -37,6 +37,8 @@ type Replica struct {
 	damage atomic.Pointer[error]        // see Damage
 	pin    atomic.Pointer[imageRequest] // see DigestAt
 
+	staging sync.Mutex // held by Stage throughout
+
 	mu      sync.Mutex // held by Apply and staged.Install throughout
 	applier applier    // guarded by mu; buffers that are used again
 	failed  error      // guarded by mu; why nothing can be applied any more

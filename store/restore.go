@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/staging"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/store/engine"
@@ -40,13 +41,17 @@ type staged struct {
 
 // Stage reads an image to its end and checks it completely. Nothing of the replica
 // changes, and Apply may run meanwhile: the tables are of a fresh space (S5). Errors
-// are ErrImageOld, ErrImageCorrupt, and those of the source and the disk.
+// are ErrImageOld, ErrImageCorrupt, and those of the source and the disk. If the source
+// fails, the finished tables stay, and a later call may read the rest of the image.
 func (r *Replica) Stage(src io.Reader) (Staged, error) {
 	if err := r.db.enter(); err != nil {
 		return nil, asError(kv.OutcomeNone, "stage", err)
 	}
 	defer r.db.leave()
-	s, err := r.stage(src)
+	r.staging.Lock()
+	defer r.staging.Unlock()
+	defer r.db.partial.use(r.shard)()
+	s, err := r.stage(&watchedSource{Reader: src})
 	if err != nil {
 		return nil, fmt.Errorf("shard %s: stage: %w", r.shard, err)
 	}
@@ -115,9 +120,9 @@ func (r *Replica) switchTo(st *state) error {
 }
 
 // stage reads an image into tables under a fresh space.
-func (r *Replica) stage(src io.Reader) (*staged, error) {
+func (r *Replica) stage(src *watchedSource) (*staged, error) {
 	f := newFrameReader(src)
-	st, err := readHeader(f)
+	st, header, err := readHeader(f)
 	if err != nil {
 		return nil, err
 	}
@@ -127,46 +132,53 @@ func (r *Replica) stage(src io.Reader) (*staged, error) {
 	if err := r.accepts(st); err != nil {
 		return nil, err
 	}
-	space, homeSpace, err := r.db.spaces.allocatePair()
-	if err != nil {
-		return nil, err
-	}
-	st.layout = placeAt(st.desc, space, homeSpace)
 	in, err := r.db.eng.NewIngestion()
 	if err != nil {
 		return nil, err
 	}
-	l := loader{st: st, in: in}
-	if err := l.load(f); err != nil {
+	l := loader{st: st, header: header, in: in.(*staging.Ingestion), dir: r.db.partial.dir}
+	if err = l.begin(f, r.db.spaces); err == nil {
+		err = l.load(f)
+	}
+	if err != nil && src.failed {
+		l.in.Tables.Paths = l.in.Tables.Paths[l.saved:] // the others belong to the checkpoint
+	} else if l.saved > 0 {
+		err = errors.Join(err, l.dir.Release(r.shard))
+	}
+	if err != nil {
 		return nil, closeWith(in, err)
 	}
 	return &staged{r: r, st: st, in: in}, nil
 }
 
-func readHeader(f *frameReader) (*state, error) {
+func readHeader(f *frameReader) (st *state, header []byte, err error) {
 	if err := f.magic(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	kind, content, _, err := f.frame()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if kind != frameHeader {
-		return nil, fmt.Errorf("%w: it has no header", ErrImageCorrupt)
+		return nil, nil, fmt.Errorf("%w: it has no header", ErrImageCorrupt)
 	}
-	st, err := decodeState(content, false)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrImageCorrupt, err)
+	header = bytes.Clone(content)
+	if st, err = decodeState(content, false); err != nil {
+		return nil, nil, fmt.Errorf("%w: %w", ErrImageCorrupt, err)
 	}
-	return st, nil
+	return st, header, nil
 }
 
 // loader checks the records of an image and adds them to an ingestion.
 type loader struct {
-	st *state
-	in engine.Ingestion
+	st     *state
+	header []byte
+	in     *staging.Ingestion
+	dir    staging.Dir
+	saved  int // tables in the checkpoint
 
-	records  uint64
+	records  uint64 // of this stream
+	bytes    int64  // of the records, with those of earlier streams
 	counted  counters
 	open     openTxns
 	expiring [2]int64 // keys with an expiry: by their records, by the index
@@ -175,6 +187,29 @@ type loader struct {
 	lastUser []byte   // user key of the newest data record before
 	key      []byte
 	user     []byte
+}
+
+// begin continues the shard's checkpoint if the stream says so. Otherwise it discards that, and
+// chooses fresh spaces.
+func (l *loader) begin(f *frameReader, spaces *spaceIDs) error {
+	kind, err := f.peek()
+	if err != nil {
+		return err
+	}
+	if kind == frameResume {
+		_, position, _, err := f.frame()
+		if err != nil {
+			return err
+		}
+		return l.resume(position)
+	}
+	space, homeSpace, err := spaces.allocatePair()
+	if err != nil {
+		return err
+	}
+	l.st.layout = placeAt(l.st.desc, space, homeSpace)
+	l.in.Tables.Name = fmt.Sprint("space-", space)
+	return l.dir.Discard(l.st.shard())
 }
 
 func (l *loader) load(f *frameReader) error {
@@ -237,6 +272,10 @@ func (l *loader) block(content []byte) error {
 			return err
 		}
 		l.records++
+		l.bytes += int64(len(local) + len(value))
+		if err := l.checkpoint(); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -128,8 +128,7 @@ func (r *Replica) dropView() {
 	}
 }
 
-// stepsPerView bounds what SplitKey looks at in one view, and what CountRight looks
-// at between two looks at its context.
+// stepsPerView bounds the records that SplitKey reads in one view, and walkBytes their size.
 const stepsPerView = 10_000
 
 // CountRight counts the right half of the split that was prepared last: exactly what
@@ -168,22 +167,33 @@ func (r *Replica) CountRight(ctx context.Context) (key []byte, prepared uint64, 
 
 // countPiece adds what a piece holds from a key on.
 func countPiece(ctx context.Context, src iterSource, c *piece, from []byte, f *kvpb.Figures) (err error) {
-	it, err := src.NewIter(c.dataSpan(from, nil))
+	lower, upper := c.dataSpan(from, nil)
+	for lower != nil && err == nil {
+		if err = ctx.Err(); err == nil {
+			lower, err = countSome(src, lower, upper, f)
+		}
+	}
+	return err
+}
+
+// countSome adds whole keys with about walkBytes, and returns where the rest begins, nil if there is none.
+func countSome(src iterSource, lower, upper []byte, f *kvpb.Figures) (rest []byte, err error) {
+	it, err := src.NewIter(lower, upper)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { err = closeWith(it, err) }()
 	var prefix, user []byte
-	steps := 0
+	read := 0
 	for ok := it.First(); ok; ok = it.Next() {
-		if steps++; steps%stepsPerView == 0 && ctx.Err() != nil {
-			return ctx.Err()
-		}
 		rec, newest, err := openNext(it, &prefix, &user)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if rec.tombstone {
+		if newest && read >= walkBytes {
+			return bytes.Clone(it.Key()), nil
+		}
+		if read += len(it.Key()) + len(rec.value); rec.tombstone {
 			continue
 		}
 		f.Bytes += int64(len(user) + len(rec.value))
@@ -191,7 +201,7 @@ func countPiece(ctx context.Context, src iterSource, c *piece, from []byte, f *k
 			f.Keys++
 		}
 	}
-	return it.Error()
+	return nil, it.Error()
 }
 
 // openNext reads the record at an iterator that moves up one by one. newest reports whether it
@@ -259,7 +269,7 @@ func (r *Replica) splitStep(s *splitSearch) (more bool, err error) {
 	if s.last != nil {
 		from = append(slices.Clone(s.last), 0)
 	}
-	steps := 0
+	steps, read := 0, 0
 	for _, c := range v.piecesIn(from, nil) {
 		v.it.SetBounds(c.dataSpan(from, nil))
 		var prefix, user []byte
@@ -268,17 +278,16 @@ func (r *Replica) splitStep(s *splitSearch) (more bool, err error) {
 			if err != nil {
 				return false, err
 			}
-			steps++
 			if newest {
 				if s.below != nil && s.size >= s.half {
 					return false, nil
 				}
-				if steps > stepsPerView {
+				if steps >= stepsPerView || read >= walkBytes {
 					return true, nil
 				}
 				s.next(user)
 			}
-			if !rec.tombstone {
+			if steps, read = steps+1, read+len(rec.value); !rec.tombstone {
 				s.lastSize += int64(len(user) + len(rec.value))
 			}
 		}

@@ -11,21 +11,44 @@ import (
 // engine keys if it had one space and a later home. local is the key without its
 // space, value the sealed one; both are valid during the call.
 func walk(src iterSource, p *layout, visit func(local, value []byte) error) error {
-	if err := walkMerged(src, p.indexSources(tableChanges), tableChanges, visit); err != nil {
-		return err
-	}
-	for i := range p.pieces {
-		if err := walkPiece(src, &p.pieces[i], visit); err != nil {
-			return err
+	return walkAfter(src, p, nil, visit)
+}
+
+// walkedTables are the tables of a replica, in the order of walk.
+var walkedTables = []byte{
+	tableChanges, tableData, tableDeadlines, tableLeases, tableAttached, tableLocks, tableDecisions, tableRevisions, tableExpiry,
+	tableByIssued, tableRequests,
+}
+
+// walkAfter is walk for what follows a key without its space, or for everything if that is nil.
+func walkAfter(src iterSource, p *layout, after []byte, visit func(local, value []byte) error) (err error) {
+	tables, from := walkedTables, []byte(nil)
+	if after != nil {
+		i := bytes.IndexByte(tables, after[0])
+		if i < 0 {
+			return errCannotContinue
+		}
+		tables, from = tables[i:], after[1:]
+		// The bound includes the key: one with a byte added would not end with a version, and a seek
+		// would skip the older records of its key.
+		all := visit
+		visit = func(local, value []byte) error {
+			if bytes.Equal(local, after) {
+				return nil
+			}
+			return all(local, value)
 		}
 	}
-	for _, table := range [...]byte{tableDeadlines, tableLeases, tableAttached, tableLocks, tableDecisions, tableRevisions, tableExpiry} {
-		if err := walkMerged(src, p.indexSources(table), table, visit); err != nil {
-			return err
+	for _, table := range tables {
+		switch table {
+		case tableData:
+			err = walkPieces(src, p.pieces, from, visit)
+		case tableByIssued, tableRequests:
+			err = walkMerged(src, p.homeSources(table), table, from, visit)
+		default:
+			err = walkMerged(src, p.indexSources(table), table, from, visit)
 		}
-	}
-	for _, table := range [...]byte{tableByIssued, tableRequests} {
-		if err := walkMerged(src, p.homeSources(table), table, visit); err != nil {
+		if from = nil; err != nil {
 			return err
 		}
 	}
@@ -38,8 +61,24 @@ const walkBytes = 4 << 20
 
 var errWalkPaused = errors.New("the walk continues with another iterator")
 
-func walkPiece(src iterSource, c *piece, visit func(local, value []byte) error) error {
-	lower, upper := c.dataBounds()
+// walkPieces visits the records from a key on, which lacks its space and table.
+func walkPieces(src iterSource, pieces []piece, from []byte, visit func(local, value []byte) error) error {
+	for i := range pieces {
+		lower, upper := pieces[i].dataBounds()
+		if start := append(tablePrefix(nil, pieces[i].space, tableData), from...); bytes.Compare(start, lower) > 0 {
+			lower = start
+		}
+		if bytes.Compare(lower, upper) >= 0 {
+			continue
+		}
+		if err := walkRecords(src, lower, upper, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func walkRecords(src iterSource, lower, upper []byte, visit func(local, value []byte) error) error {
 	for {
 		it, err := src.NewIter(lower, upper)
 		if err != nil {
@@ -60,8 +99,8 @@ func walkPiece(src iterSource, c *piece, visit func(local, value []byte) error) 
 	}
 }
 
-func walkMerged(src iterSource, sources []source, table byte, visit func(local, value []byte) error) error {
-	m, err := openMerged(src, sources, table, nil, nil)
+func walkMerged(src iterSource, sources []source, table byte, from []byte, visit func(local, value []byte) error) error {
+	m, err := openMerged(src, sources, table, from, nil)
 	if err != nil {
 		return err
 	}

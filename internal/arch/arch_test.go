@@ -22,12 +22,13 @@ const module = "github.com/quorate-db/quorate"
 // internal/pause.
 var arrows = map[string][]string{
 	"kv":                       {"kv"},
-	"store":                    {"kv", "store", "internal/reread"},
-	"raftnode":                 {"kv", "raftnode", "internal/reread", "internal/timing"},
+	"store":                    {"kv", "store", "internal/reread", "internal/staging"},
+	"raftnode":                 {"kv", "raftnode", "internal/reread", "internal/staging", "internal/timing"},
 	"raftnode/peer":            {"kv"},
 	"raftnode/raftlog":         {"kv", "internal/pebblecheck", "internal/pebblepace", "internal/reread"},
-	"store/engine":             {"kv", "internal/pebblecheck", "internal/pebblepace", "internal/reread"},
+	"store/engine":             {"kv", "internal/pebblecheck", "internal/pebblepace", "internal/reread", "internal/staging"},
 	"internal/pebblecheck":     {},
+	"internal/staging":         {"kv"},
 	"internal/reread":          {},
 	"internal/pebblepace":      {},
 	"router":                   {"kv", "router", "internal/proposal", "internal/timing"},

@@ -194,7 +194,8 @@ func (r *Reserve) LogBudget() raftnode.LogBudget {
 		return b
 	}
 	b.Usual = min(b.Usual, max(s.size/40, 1<<20))
-	b.Most = max(min(b.Most, s.size/10), b.Usual)
+	// The logs lower the free space as they grow, so they end at a fifth of what was free before.
+	b.Most = max(min(b.Most, s.size/10), s.free/4, b.Usual)
 	if s.level >= levelLow {
 		b.Usual, b.Most = b.Usual/2, b.Usual
 	}

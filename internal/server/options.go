@@ -11,6 +11,7 @@ import (
 	"github.com/quorate-db/quorate/httpd"
 	"github.com/quorate-db/quorate/internal/selfcheck"
 	"github.com/quorate-db/quorate/internal/shards"
+	"github.com/quorate-db/quorate/internal/staging"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement"
@@ -66,7 +67,20 @@ func (n *Node) hostOptions() raftnode.Options {
 		Room:         n.reserve.ForEntries,
 		Reserve:      n.reserve,
 		LogBudget:    n.reserve.LogBudget,
+		Resume: staging.Resume{
+			Large:      n.isLarge,
+			Checkpoint: staging.In(n.world.FS, n.world.FS.PathJoin(n.config.DataDir, "store")).Load,
+		},
 	}
+}
+
+// resumedBytesMin is the size from which an interrupted transfer of a shard continues. A smaller shard
+// fills no table, so its receiver has nothing to keep.
+const resumedBytesMin = 32 << 20
+
+func (n *Node) isLarge(shard kv.ShardID) bool {
+	_, m, err := n.shards.Replica(shard)
+	return err == nil && m.Stats().Bytes >= resumedBytesMin
 }
 
 // machineOf returns the state machine of a replica.

@@ -1,6 +1,9 @@
 package plan
 
 import (
+	"cmp"
+	"time"
+
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -138,6 +141,15 @@ func (v *clusterView) ask(kind StepKind, s *shardView, r *kvpb.ReplicaDescriptor
 	})
 }
 
+// silentTarget reports whether the target of a move has been dead for longer than a new copy might take.
+// Until then it is better to wait: the transfer continues when the node returns.
+func (v *clusterView) silentTarget(s *shardView, m *metapb.Move) bool {
+	health := v.in.Health[kv.NodeID(m.Add.Node)]
+	usual := kv.DefaultClusterConfig().SnapshotRate
+	rate := min(cmp.Or(v.cfg.SnapshotRate, usual), usual) / 2 // a node often sends two
+	return health.Liveness == Dead && health.SilentFor >= time.Duration(s.bytes/rate)*time.Second
+}
+
 // whyAbandon returns why a move should be abandoned, "" if it should continue. added is the new
 // replica in the shard's configuration, nil if it is not there.
 func (v *clusterView) whyAbandon(s *shardView, m *metapb.Move, added *kvpb.ReplicaDescriptor, votes bool) string {
@@ -147,7 +159,7 @@ func (v *clusterView) whyAbandon(s *shardView, m *metapb.Move, added *kvpb.Repli
 		switch {
 		case target == nil:
 			return "its target was removed"
-		case !votes && v.in.Health[kv.NodeID(m.Add.Node)].Liveness == Dead:
+		case !votes && (target.gone || v.silentTarget(s, m)):
 			return "its target died"
 		case !votes && target.node.State == metapb.NodeState_NODE_REMOVING:
 			return "its target is being removed"

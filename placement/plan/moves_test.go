@@ -2,6 +2,7 @@ package plan
 
 import (
 	"testing"
+	"time"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -90,6 +91,24 @@ func TestMergeWaitsForNoVote(t *testing.T) {
 		v.align(in.State.Merge(2), v.shard(2), v.shard(3))
 		if len(v.steps) != 1 || v.steps[0].Command.GetAdvanceMerge().GetTo() != metapb.MergeStage_MERGE_ENDED {
 			t.Errorf("a copy of shard %d has no vote: %v", shard, v.steps)
+		}
+	}
+}
+
+// The move of a large shard waits for a target that restarts, but not beyond dead_grace.
+func TestMoveWaitsForItsTarget(t *testing.T) {
+	for _, c := range []struct {
+		bytes  int64
+		silent time.Duration
+		waits  bool
+	}{{mib, DeadAfter, false}, {10 * gib, time.Minute, true}, {10 * gib, 6 * time.Minute, false}} {
+		d := active(t)
+		d.Must(t, metatest.Move(2, 4, 1))
+		in := Input{State: d.M.State(), Health: map[kv.NodeID]Health{4: {Liveness: Dead, SilentFor: c.silent}}}
+		v := newClusterView(&in)
+		v.shard(2).bytes = c.bytes
+		if why := v.whyAbandon(v.shard(2), in.State.Move(2), nil, false); (why == "") != c.waits {
+			t.Errorf("%d bytes, silent for %s: %q", c.bytes, c.silent, why)
 		}
 	}
 }

@@ -25,6 +25,13 @@ const (
 	MethodHistory Method = 120 // its load in the last hour
 )
 
+// The methods with which replicas keep what a lagging member needs. Earlier releases lack them.
+const (
+	MethodLogNeeded        Method = 20 // the oldest entry that a member needs
+	MethodKeepImage        Method = 21 // the index of the image that the leader is sending
+	MethodSnapshotPosition Method = 22 // where an interrupted transfer continues
+)
+
 // LacksMethod reports whether err is the answer of a node that has no handler for the method,
 // because it runs an earlier release. Those releases mark that only by their text.
 func LacksMethod(err error) bool {

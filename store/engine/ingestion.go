@@ -10,6 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-db/quorate/internal/staging"
 )
 
 // tableBytes is where an ingestion starts a new table, unless all tables are smaller.
@@ -21,13 +23,21 @@ type ingestion struct {
 	e       *pebbleEngine
 	w       *sstable.Writer // nil between tables
 	size    int             // bytes added to w
-	paths   []string
+	tables  staging.Tables
 	last    []byte // the newest key, for the order check
 	done    bool
 	failure error
 }
 
-func (e *pebbleEngine) NewIngestion() (Ingestion, error) { return &ingestion{e: e}, nil }
+// NewIngestion returns a *staging.Ingestion.
+func (e *pebbleEngine) NewIngestion() (Ingestion, error) {
+	in := e.newIngestion()
+	return &staging.Ingestion{Writer: in, Tables: &in.tables}, nil
+}
+
+func (e *pebbleEngine) newIngestion() *ingestion {
+	return &ingestion{e: e, tables: staging.Tables{Name: fmt.Sprint(e.ingestions.Add(1))}}
+}
 
 func (in *ingestion) Add(key, value []byte) error {
 	if in.failure != nil {
@@ -61,12 +71,12 @@ func (in *ingestion) fail(err error) error {
 
 func (in *ingestion) startTable() error {
 	fs := in.e.opts.FS
-	path := fs.PathJoin(in.e.stagingDir, fmt.Sprintf("%08d.sst", in.e.nextTable.Add(1)))
+	path := in.e.staging.Table(in.tables.Name, len(in.tables.Paths))
 	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return fmt.Errorf("engine: ingestion: %w", err)
 	}
-	in.paths = append(in.paths, path)
+	in.tables.Paths = append(in.tables.Paths, path)
 	in.w = sstable.NewWriter(objstorageprovider.NewFileWritable(f), in.e.opts.MakeWriterOptions(0, in.e.db.TableFormat()))
 	in.size = 0
 	return nil
@@ -79,6 +89,7 @@ func (in *ingestion) finishTable() error {
 	if err := w.Close(); err != nil {
 		return fmt.Errorf("engine: ingestion: %w", err)
 	}
+	in.tables.Finished++
 	return nil
 }
 
@@ -91,8 +102,8 @@ func (in *ingestion) Commit() error {
 			return in.fail(err)
 		}
 	}
-	if len(in.paths) > 0 {
-		if err := in.e.db.Ingest(context.Background(), in.paths); err != nil {
+	if len(in.tables.Paths) > 0 {
+		if err := in.e.db.Ingest(context.Background(), in.tables.Paths); err != nil {
 			return in.fail(asCorrupt(err))
 		}
 	}
@@ -111,7 +122,7 @@ func (in *ingestion) Close() error {
 		errs = append(errs, in.finishTable())
 	}
 	fs := in.e.opts.FS
-	for _, path := range in.paths {
+	for _, path := range in.tables.Paths {
 		errs = append(errs, fs.Remove(path))
 	}
 	return errors.Join(errs...)

@@ -115,12 +115,12 @@ func (e *pebbleEngine) setBoundary(key []byte) error {
 }
 
 func (e *pebbleEngine) ingestBoundary(span pebble.KeyRange) (stats pebble.IngestOperationStats, err error) {
-	in := &ingestion{e: e}
+	in := e.newIngestion()
 	if err = in.startTable(); err == nil {
 		err = errors.Join(in.w.RangeKeySet(span.Start, span.End, nil, nil), in.finishTable())
 	}
 	if err == nil {
-		stats, err = e.db.IngestWithStats(context.Background(), in.paths)
+		stats, err = e.db.IngestWithStats(context.Background(), in.tables.Paths)
 		in.done = err == nil
 	}
 	return stats, errors.Join(err, in.Close())

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate-db/quorate/internal/pebblepace"
 	"github.com/quorate-db/quorate/internal/reread"
+	"github.com/quorate-db/quorate/internal/staging"
 )
 
 // formatVersion is pinned so that a newer library does not silently write what
@@ -43,7 +44,7 @@ const (
 type Options struct {
 	FS            FS
 	Dir           string // of the database itself
-	StagingDir    string // for tables that are being built; emptied at open
+	StagingDir    string // for tables that are being built; cleaned at open
 	CacheBytes    int64  // of blocks of tables; 32 MiB
 	MemtableBytes uint64 // one memtable; up to four may exist, 8 MiB
 	// Split returns the length of a key's prefix, on which filters work; the rest is the
@@ -60,8 +61,8 @@ type pebbleEngine struct {
 	db         *pebble.DB
 	opts       *pebble.Options // as given to pebble.Open; read-only
 	dir        string
-	stagingDir string
-	nextTable  atomic.Uint64 // numbers the staged tables of this process
+	staging    staging.Dir
+	ingestions atomic.Uint64 // numbers those of this process
 	failures   atomic.Int64
 	recent     recentWrites
 	pace       *pace
@@ -76,16 +77,17 @@ type pebbleEngine struct {
 }
 
 // OpenPebble opens the engine in o.Dir, creating it if it is not there, and
-// removes tables that an earlier process staged and did not ingest.
+// removes tables that an earlier process staged and did not ingest, unless a checkpoint lists them.
 func OpenPebble(o Options) (Engine, error) {
 	if o.FS == nil || o.Dir == "" || o.StagingDir == "" || o.Logger == nil {
 		return nil, errors.New("engine: FS, Dir, StagingDir and Logger must be set")
 	}
 	o.FS = reread.Wrap(o.FS)
-	if err := emptyDir(o.FS, o.StagingDir); err != nil {
+	dir := staging.Dir{FS: o.FS, Path: o.StagingDir}
+	if err := errors.Join(MkdirSynced(o.FS, dir.Path), dir.Clean()); err != nil {
 		return nil, fmt.Errorf("engine: staging directory: %w", err)
 	}
-	e := &pebbleEngine{dir: o.Dir, stagingDir: o.StagingDir, pace: newPace(o.Logger.With("part", "engine"))}
+	e := &pebbleEngine{dir: o.Dir, staging: dir, pace: newPace(o.Logger.With("part", "engine"))}
 	e.flushTurn = make(chan struct{}, 1)
 	cache := pebble.NewCache(cmp.Or(o.CacheBytes, cacheBytesDefault))
 	defer cache.Unref() // the database holds its own reference
@@ -197,22 +199,6 @@ func asCorruptAtOpen(err error) error {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return asCorrupt(err)
-}
-
-func emptyDir(fs FS, dir string) error {
-	if err := MkdirSynced(fs, dir); err != nil {
-		return err
-	}
-	names, err := fs.List(dir)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if err := fs.Remove(fs.PathJoin(dir, name)); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (e *pebbleEngine) Get(key []byte) ([]byte, io.Closer, error) {

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-db/quorate/internal/pebblecheck"
 	"github.com/quorate-db/quorate/internal/pebblepace"
 	"github.com/quorate-db/quorate/internal/reread"
+	"github.com/quorate-db/quorate/internal/staging"
 )
 
 // Verifier is an Engine that can find damage in its files, and get rid of it. The engine of
@@ -300,7 +301,10 @@ func scanTable(r *sstable.Reader, lower, upper []byte, forward bool) (reached []
 
 func (e *pebbleEngine) Excise(d Damage, with Ingestion) error {
 	span := pebble.KeyRange{Start: d.Start, End: d.End}
-	in, _ := with.(*ingestion)
+	var in *ingestion
+	if staged, ok := with.(*staging.Ingestion); ok {
+		in, _ = staged.Writer.(*ingestion)
+	}
 	if in == nil || in.last == nil {
 		return asCorrupt(e.db.Excise(context.Background(), span))
 	}
@@ -310,7 +314,7 @@ func (e *pebbleEngine) Excise(d Damage, with Ingestion) error {
 	if in.failure != nil {
 		return in.failure
 	}
-	_, err := e.db.IngestAndExcise(context.Background(), in.paths, nil, nil, span)
+	_, err := e.db.IngestAndExcise(context.Background(), in.tables.Paths, nil, nil, span)
 	in.done = err == nil
 	return asCorrupt(err)
 }

@@ -75,7 +75,8 @@ type cluster struct {
 	etcd []string // the address of each node's port for etcd's clients
 }
 
-func startQuorate(t *testing.T, nodes int) *cluster {
+// startNodes starts a cluster that does not have the keyspace yet.
+func startNodes(t *testing.T, nodes int) *cluster {
 	c, first := &cluster{}, ports()
 	for i := range nodes {
 		c.etcd = append(c.etcd, local(first+6+i))
@@ -94,6 +95,11 @@ func startQuorate(t *testing.T, nodes int) *cluster {
 		}
 	})
 	must(t, c.StartAll())
+	return c
+}
+
+func startQuorate(t *testing.T, nodes int) *cluster {
+	c := startNodes(t, nodes)
 	eventually(t, "create the keyspace", func() error {
 		_, err := request("PUT", c.Endpoint(1)+"/v1/keyspaces/test", `{"prefix":"test/"}`)
 		return err

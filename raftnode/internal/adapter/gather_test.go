@@ -52,9 +52,9 @@ type testReplica struct {
 	mute atomic.Bool
 }
 
-func (r *testReplica) Mute() bool                          { return r.mute.Load() }
-func (*testReplica) MayTalkTo(kv.NodeID) error             { return nil }
-func (*testReplica) Replicating(kv.ServerID, uint64, bool) {}
+func (r *testReplica) Mute() bool                                { return r.mute.Load() }
+func (*testReplica) MayTalkTo(kv.NodeID) error                   { return nil }
+func (*testReplica) Replicated(kv.ServerID, uint64, uint64, int) {}
 
 func newTestTransport(mesh peer.Mesh, g *Gatherer) *transport {
 	o := Options{Replica: &testReplica{}, Log: &Log{}, Mesh: mesh, Gather: g, Heartbeat: time.Second, Append: time.Second}

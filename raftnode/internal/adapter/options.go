@@ -40,8 +40,8 @@ type Replica interface {
 	RoleChanged()
 	// Replaced is called when a peer responds that another shard has replaced this one.
 	Replaced()
-	// Replicating is called when a follower is sent what follows an index. current reports that nothing does.
-	Replicating(to kv.ServerID, index uint64, current bool)
+	// Replicated is called when a follower confirms the log up to an index, after an append of so many bytes.
+	Replicated(to kv.ServerID, term, index uint64, bytes int)
 	// SendSnapshot returns when a follower has installed a state, or has refused it with a newer term.
 	SendSnapshot(from *Instance, to kv.ServerID, s Snapshot) (newerTerm uint64, err error)
 }

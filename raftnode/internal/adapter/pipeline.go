@@ -94,7 +94,7 @@ func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, resp *raft.Append
 	f := &appendFuture{start: time.Now(), req: m, resp: resp, done: make(chan struct{})}
 	p.send(m, req, p.t.appendTimeout(m, len(req)), func(data []byte, err error) {
 		if err == nil {
-			err = DecodeAppendResponse(data, resp)
+			err = p.t.decodeResponse(p.e, m, len(req), data, resp)
 		}
 		if err != nil {
 			*resp = raft.AppendEntriesResponse{} // not a success

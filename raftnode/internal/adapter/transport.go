@@ -137,16 +137,22 @@ func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, m *raf
 		}
 		return err
 	}
-	return DecodeAppendResponse(data, resp)
+	return t.decodeResponse(e, m, len(req), data, resp)
+}
+
+// decodeResponse decodes the response to an append of so many bytes, and reports the follower's progress.
+func (t *transport) decodeResponse(e wire.Envelope, m *raft.AppendEntriesRequest, bytes int, data []byte, resp *raft.AppendEntriesResponse) error {
+	err := DecodeAppendResponse(data, resp)
+	if err == nil && resp.Success && !IsHeartbeat(m) {
+		t.Replica.Replicated(e.To, m.Term, m.PrevLogEntry+uint64(len(m.Entries)), bytes)
+	}
+	return err
 }
 
 // encodeAppend encodes a message of the library. It withholds a commit index that counts on a copy of
 // this leader that is not on disk yet, and one beyond the entries that the message proves to be the same
 // on both sides: the follower may have others there, and would apply them.
 func (t *transport) encodeAppend(e wire.Envelope, m *raft.AppendEntriesRequest) []byte {
-	if !IsHeartbeat(m) {
-		t.Replica.Replicating(e.To, m.PrevLogEntry, len(m.Entries) == 0)
-	}
 	m.LeaderCommitIndex = min(durableIndex(&t.Log.own, m.LeaderCommitIndex), m.PrevLogEntry+uint64(len(m.Entries)))
 	return EncodeAppend(e, m)
 }
@@ -272,9 +278,9 @@ func (t *transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, m *r
 	}
 	newer, err := t.Replica.SendSnapshot(inst, e.To, Snapshot{Term: m.Term, LastIndex: m.LastLogIndex, LastTerm: m.LastLogTerm, Data: data})
 	if err != nil {
+		t.awaitAnswer(e, m.Term) // as after an append
 		return err
 	}
-	t.Replica.Replicating(e.To, m.LastLogIndex, true)
 	*resp = raft.InstallSnapshotResponse{Term: cmp.Or(newer, m.Term), Success: newer == 0}
 	return nil
 }
