@@ -48,6 +48,24 @@ type call struct {
 	lastError   *Error
 }
 
+// newCall returns the state of a call that begins now. It gives a write its fence and idempotency key.
+func newCall(ctx context.Context, cfg *Config, req *request, now time.Time) call {
+	if !req.read && !req.control {
+		req.fence = Fence(ctx)
+		if req.idempotencyKey == "" && cfg.Retry.Attempts > 1 {
+			req.idempotencyKey = newIdempotencyKey()
+		}
+	}
+	st := call{req: req, deadline: now.Add(cfg.Timeout), attemptsMax: cfg.Retry.Attempts}
+	if req.pinned != nil {
+		st.attemptsMax = 1
+	}
+	if d, ok := ctx.Deadline(); ok && d.Before(st.deadline) {
+		st.deadline = d
+	}
+	return st
+}
+
 // do sends req, again if necessary, until it has an answer or a final error.
 func (c *Client) do(ctx context.Context, req *request) (response, error) {
 	if c.closed.Load() && ctx.Value(underWay{}) == nil {
@@ -56,22 +74,13 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 	if err := ctx.Err(); err != nil {
 		return response{}, c.refusal(req, kv.CodeTimeout, "the context had ended before the call", err)
 	}
-	if !req.read && !req.control {
-		req.fence = Fence(ctx)
-		if req.idempotencyKey == "" && c.cfg.Retry.Attempts > 1 {
-			req.idempotencyKey = newIdempotencyKey()
-		}
-	}
 	now := time.Now()
-	st := call{req: req, deadline: now.Add(c.cfg.Timeout), attemptsMax: c.cfg.Retry.Attempts}
-	if req.pinned != nil {
-		st.attemptsMax = 1
-	}
-	if d, ok := ctx.Deadline(); ok && d.Before(st.deadline) {
-		st.deadline = d
-	}
+	st := newCall(ctx, &c.cfg, req, now)
 	if refused := c.address(ctx, req, st.deadline.Sub(now)/4); refused != nil {
 		return response{}, refused
+	}
+	if !st.resume(ctx, c) {
+		return response{}, st.final()
 	}
 	now = time.Now()
 	st.attemptTime = c.attemptTime(req, st.deadline.Sub(now))
@@ -90,6 +99,7 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 		if err == nil {
 			if failure = req.failure(&resp); failure == nil {
 				ep.works()
+				c.retries.succeeded(st.attempts > 1)
 				return resp, nil
 			}
 		}
@@ -115,6 +125,20 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 		}
 		now = time.Now()
 	}
+}
+
+// groupRefusal is the key of a context's value: the overload with which a node has refused the request
+// that the call shared with others.
+type groupRefusal struct{}
+
+// resume counts such a request as the call's first attempt, and reports whether another may follow.
+func (st *call) resume(ctx context.Context, c *Client) bool {
+	refusal, _ := ctx.Value(groupRefusal{}).(*Error)
+	if refusal == nil {
+		return true
+	}
+	st.attempts, st.lastError = 1, new(*refusal)
+	return st.attemptsMax > 1 && c.wait(ctx, st, time.Now())
 }
 
 // readdressMax bounds how often one call changes its token or its cluster.
@@ -211,6 +235,9 @@ func (c *Client) answered(st *call, ep *endpoint, resp *response, e *Error, now 
 	default:
 		ep.works()
 	}
+	if !e.Retryable { // such as not_found
+		c.retries.succeeded(st.attempts > 1)
+	}
 	st.refused, st.unknown = 0, st.unknown || resp.resent
 	st.failed(ep, e)
 	switch {
@@ -278,21 +305,29 @@ func (st *call) failed(ep *endpoint, e *Error) {
 // answered in time would only turn a known outcome into an unknown one.
 const lastAttempt = 50 * time.Millisecond
 
-// wait pauses between two attempts. It returns false if the call ends instead, because too
-// little time would be left or ctx is done.
+// wait pauses between two attempts, and then until the budget allows a retry. It returns false if the
+// call ends instead, because too little time would be left or ctx is done.
 func (c *Client) wait(ctx context.Context, st *call, now time.Time) bool {
-	d := c.backoff(st)
-	if st.deadline.Sub(now.Add(d)) < lastAttempt {
-		return false
+	d := st.backoff(c, st.deadline.Sub(now)-lastAttempt)
+	for pauses := st.attempts + 1; st.deadline.Sub(now.Add(d)) >= lastAttempt; pauses++ {
+		if d > 0 {
+			if err := c.sleep(ctx, d); err != nil {
+				st.lastError.Cause = err
+				return false
+			}
+		}
+		if now = time.Now(); st.retryIsFree() || c.retries.take(now) {
+			return true
+		}
+		d = c.cfg.Retry.backoff(pauses)
 	}
-	if d == 0 {
-		return true
-	}
-	if err := c.sleep(ctx, d); err != nil {
-		st.lastError.Cause = err
-		return false
-	}
-	return true
+	return false
+}
+
+// retryIsFree reports whether the next attempt needs no token: the last one reached no node, the call
+// renews a lock or lease, or it tries a second node after a failure other than an overload.
+func (st *call) retryIsFree() bool {
+	return st.refused > 0 || st.req.urgent || st.attempts == 1 && st.lastError.Code != kv.CodeOverloaded
 }
 
 // sleep returns nil after d, or an error as soon as ctx ends or the client is closed.
@@ -310,16 +345,17 @@ func (c *Client) sleep(ctx context.Context, d time.Duration) error {
 }
 
 // backoff returns the pause before the next attempt. There is none after an endpoint that could
-// not be reached while others have not been tried.
-func (c *Client) backoff(st *call) time.Duration {
-	if st.refused > 0 && (st.routed && st.attempts == 1 || st.refused < len(c.endpoints.given)) {
+// not be reached while others have not been tried. The random part of a Retry-After stays within left.
+func (st *call) backoff(c *Client, left time.Duration) time.Duration {
+	endpoints := len(c.endpoints.given)
+	if st.refused > 0 && (st.routed && st.attempts == 1 || st.refused < endpoints) {
 		return 0
 	}
 	d := c.cfg.Retry.backoff(st.attempts)
-	// 429 is about load everywhere; with other endpoints to go to, a 503's
-	// Retry-After is not waited for.
-	if e := st.lastError; e.RetryAfter > d && (e.Code == kv.CodeOverloaded || len(c.endpoints.given) == 1) {
-		d = e.RetryAfter
+	// 429 is about load everywhere. After a 503, the other endpoints are tried first, and a renewal keeps
+	// trying them.
+	if e := st.lastError; e.Code == kv.CodeOverloaded || endpoints == 1 || st.attempts >= endpoints && !st.req.urgent {
+		d = max(d, e.RetryAfter, min(spread(e.RetryAfter), left))
 	}
 	return d
 }

@@ -14,6 +14,7 @@ type Client struct {
 	routes    *routes // nil if the client does not follow the shard map
 	guard     clusterGuard
 	calls     atomic.Int64
+	retries   retryBudget
 
 	gets, puts atomic.Int32 // the calls under way that could be combined
 

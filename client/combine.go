@@ -59,6 +59,7 @@ type member[R any] struct {
 	deadline time.Time
 
 	answered bool
+	overload *Error // with which the request was refused
 	result   R
 	err      error
 }
@@ -119,6 +120,10 @@ func (l *lane[R]) call(ctx context.Context, m *member[R], send sender[R], alone 
 		}
 		if m.answered {
 			return m.result, m.err
+		}
+		if m.overload != nil {
+			ctx = context.WithValue(ctx, groupRefusal{}, m.overload)
+			break
 		}
 		if ctx.Err() != nil || time.Until(m.deadline) < combineLeft {
 			break
@@ -205,6 +210,18 @@ func (l *lane[R]) finish(g *group[R], began time.Time, worked bool) {
 		l.fastest = took
 	}
 	l.slowest = max(took, l.slowest-l.slowest/8)
+}
+
+// overloaded reports whether an error refuses a group's request for load. If so, its members pause before
+// they go on alone.
+func overloaded[R any](members []*member[R], e *Error) bool {
+	if e.Code != kv.CodeOverloaded {
+		return false
+	}
+	for _, m := range members {
+		m.overload = e
+	}
+	return true
 }
 
 // earliest returns the first deadline of some calls.

@@ -50,7 +50,9 @@ func (c *Client) sendGets(members []*member[Item], usual time.Duration) bool {
 		ep.failed(now.Add(took), took)
 		return took >= wait
 	case !resp.ok():
-		return took >= limit/2 && decodeProblem(resp.status, resp.body, true).Code == kv.CodeTimeout
+		e := decodeProblem(resp.status, resp.body, true)
+		e.RetryAfter, e.Endpoint, e.RequestID = resp.retryAfter, ep.host, resp.requestID
+		return overloaded(members, e) || took >= limit/2 && e.Code == kv.CodeTimeout
 	case resp.shard == 0: // without one shard, the map is out of date
 		return false
 	}

@@ -51,7 +51,7 @@ func (c *Client) sendPuts(members []*member[PutResult], _ time.Duration) bool {
 		return resp.shard != 0 // without one shard, the map is out of date
 	}
 	if e.Attempts <= 1 && e.Outcome == kv.OutcomeNotApplied {
-		return false
+		return overloaded(members, e)
 	}
 	for _, m := range members {
 		if !m.answered {

@@ -92,6 +92,9 @@ type Config struct {
 // RetryPolicy configures when a call is tried again. These are retried: requests that were
 // certainly not applied and that the server calls retryable, and reads and writes with an
 // idempotency key that got no answer.
+//
+// All calls of a client share a budget of retries, which successes refill. While it is empty, a call
+// that has failed keeps pausing, and ends with its error if its time runs out.
 type RetryPolicy struct {
 	// Attempts bounds the attempts of a call; 0 = AttemptsDefault, 1 = never
 	// retry, in which case writes carry no idempotency key unless given one.

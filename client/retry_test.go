@@ -294,9 +294,9 @@ func TestRetryAfterIsHeeded(t *testing.T) {
 		least     time.Duration
 		most      time.Duration
 	}{
-		{1, unavailable, time.Second, time.Second},
+		{1, unavailable, time.Second, 1500 * time.Millisecond},
 		{2, unavailable, 0, 30 * time.Millisecond}, // there is another to ask
-		{2, busy, 2 * time.Second, 2 * time.Second},
+		{2, busy, 2 * time.Second, 3 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, s := scripted(t, tc.endpoints, nil, tc.step, okPut)

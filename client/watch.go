@@ -96,7 +96,7 @@ func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[WatchEvent, error
 			if !s.reportOutage() {
 				return
 			}
-			if err := c.sleep(ctx, max(c.cfg.Retry.backoff(tries+1), s.err.RetryAfter)); err != nil {
+			if err := c.sleep(ctx, max(c.cfg.Retry.backoff(tries+1), spread(s.err.RetryAfter))); err != nil {
 				s.err.Cause = err
 				yield(WatchEvent{}, s.err)
 				return

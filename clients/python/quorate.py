@@ -130,6 +130,7 @@ class _Calls:
         self._tls, self._token, self._identity = tls, _Token(token, token_file), _Identity(self._endpoints)
         self._fence = _not_empty("fence", fence and fence.strip())
         self._timeout = 10 if timeout is None else _seconds(timeout)
+        self._retries = _RetryBudget()
 
     def get(self, key, *, wait=None, **options):
         """Returns an Item, or raises NotFound. Options: consistency="stale", max_staleness, min_version, at.
@@ -324,12 +325,13 @@ class _Calls:
         if writes and not _KEYSPACE.fullmatch(target):  # changes of the cluster take neither
             headers["Idempotency-Key"] = _not_empty("idempotency_key", key) or uuid.uuid4().hex
             headers["Quorate-Fence"] = self._fence
-        endpoint, pause, unknown = None, 0.025, False
+        endpoint, pause, unknown, attempts = None, 0.025, False, 0
+        renews = timeout != math.inf  # only locks and leases set a timeout of their own
         timeout, wait = min(timeout, self._timeout), _seconds(wait or 0)
         deadline = time.monotonic() + timeout
         yield from self._identity.check(timeout / 4)
         while True:
-            began = time.monotonic()
+            began, attempts = time.monotonic(), attempts + 1
             endpoint = _nearest(self._endpoints, endpoint, began)
             left = min(deadline - began, timeout * 0.4, 60)  # a node that has vanished must not use up the whole time
             headers["Quorate-Timeout"] = f"{max(int((left - min(left / 10, 0.2)) * 1000), 1)}ms"
@@ -339,28 +341,40 @@ class _Calls:
                 answer = yield _Attempt(endpoint, method, target, body, {n: v for n, v in headers.items() if v},
                                         max(left, 0.001) + wait, wait > 0, _State() if state else None)
                 self._identity.note(endpoint, answer.headers.get("Quorate-Cluster"))
+                self._retries.succeeded(attempts > 1)
                 return answer
             except Error as e:
                 error, now, again = e, time.monotonic(), e.retryable
+            if not again:  # such as NotFound
+                self._retries.succeeded(attempts > 1)
             deadline += min(now - began, wait)
             if not error.status or error.code in ("draining", "unavailable", "timeout", "outcome_unknown"):
                 endpoint.aside_until = now + min(max((now - began - wait) * 8, 2), 10)  # longer if it cost more time
             unknown = unknown or error.outcome == "unknown"
-            least = error.retry_after if error.code == "overloaded" or len(self._endpoints) == 1 else 0
+            overloaded, unsent = error.code == "overloaded", not error.status and error.code == "unavailable"
+            tried_all = len(self._endpoints) <= (1 if renews else attempts)  # a renewal keeps trying the others
+            least = error.retry_after if overloaded or tried_all else 0
+            free = renews or unsent or not error.retryable or attempts == 1 and not overloaded
             if error.code == "unauthenticated":
                 again = self._token.header(age=0) != headers["Authorization"] and not unknown
             elif error.code == "wrong_cluster":
                 yield from self._identity.survey(timeout / 4)
                 error, now = self._identity.failure() or error, time.monotonic()
                 again = not unknown and not self._identity.mixed
-            if not again or now + max(pause, least) > deadline - 0.05:
+            while again:
+                left = deadline - 0.05 - now
+                again = max(pause, least) <= left
+                if again:
+                    yield _Pause(max(pause * random.uniform(0.5, 1), min(least * random.uniform(1, 1.5), left)))
+                    now, pause, least = time.monotonic(), min(pause * 2, 1), 0
+                    if free or self._retries.take():
+                        break
+            if not again:
                 if unknown and error.outcome != "unknown" and not isinstance(error, Conflict):
                     doubt = _unanswered(writes, f"an earlier attempt may have been applied; the last: {error}")
                     doubt.request_id = error.request_id
                     raise doubt from error
                 raise error
-            yield _Pause(max(pause * random.uniform(0.5, 1), least))
-            pause = min(pause * 2, 1)
 
 
 def _drive(steps, stop=None):
@@ -610,6 +624,25 @@ class Lease(_LeaseCalls):
         self._closed.set()
         self._keeper.join()
         _run(self._revoke())
+
+
+class _RetryBudget:
+    """Keeps the retries of all calls of a client from multiplying the load on a cluster that is failing."""
+
+    def __init__(self) -> None:
+        self._tokens, self._at = 20.0, time.monotonic()
+
+    # There is no lock, which a fork could leave held: a race between threads miscounts by one token.
+    def take(self) -> bool:
+        """Takes a token for a retry, and reports whether there was one."""
+        now = time.monotonic()
+        tokens = min(self._tokens + (now - self._at) * 2, 20)
+        self._tokens, self._at = tokens - (tokens >= 1), now
+        return tokens >= 1
+
+    def succeeded(self, retried: bool) -> None:
+        """Earns the tokens for a call that the cluster has served."""
+        self._tokens = min(self._tokens + (2 if retried else 0.1), 20)
 
 
 class _Token:

@@ -4,17 +4,19 @@ package bulk
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/pause"
 )
 
 const (
 	// Patience is for how long a request is repeated, in addition to what the client does. A job
 	// of hours must not end because a shard has had no leader for half a minute.
 	Patience = 2 * time.Minute
-	// Pause is the time between these requests.
+	// Pause is the least time between these requests. A longer Retry-After replaces it, and jitter is added.
 	Pause = time.Second
 )
 
@@ -29,9 +31,7 @@ func Patiently(ctx context.Context, do func() error) error {
 		if !errors.As(err, &e) || !e.Retryable || time.Since(began) > Patience {
 			return err
 		}
-		select {
-		case <-time.After(Pause):
-		case <-ctx.Done():
+		if least := max(Pause, e.RetryAfter); !pause.For(ctx, least+rand.N(least/2)) {
 			return err
 		}
 	}

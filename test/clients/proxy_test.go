@@ -4,6 +4,7 @@ package clients
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"log"
@@ -102,6 +103,9 @@ func (p *proxies) misbehave(w http.ResponseWriter, r *http.Request, forward *htt
 		http.Error(w, "<h1>Bad Gateway</h1>", http.StatusBadGateway)
 	case "overloaded":
 		refuse(w, http.StatusTooManyRequests, fault, true)
+	case "overloaded-briefly":
+		w.Header().Set("Retry-After", "0")
+		refuse(w, http.StatusTooManyRequests, "overloaded", true)
 	case "unavailable":
 		refuse(w, http.StatusServiceUnavailable, fault, true)
 	case "forbidden":
@@ -122,7 +126,7 @@ func (p *proxies) misbehave(w http.ResponseWriter, r *http.Request, forward *htt
 
 func refuse(w http.ResponseWriter, status int, code string, retryable bool) {
 	w.Header().Set("Content-Type", "application/problem+json")
-	w.Header().Set("Retry-After", "1")
+	w.Header().Set("Retry-After", cmp.Or(w.Header().Get("Retry-After"), "1"))
 	w.WriteHeader(status)
 	fmt.Fprintf(w, `{"status":%d,"code":%q,"outcome":"not-applied","retryable":%t}`, status, code, retryable)
 }

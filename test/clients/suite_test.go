@@ -38,7 +38,9 @@ type step struct {
 	Times      int    // for how many requests; 0 = one, -1 = all
 	Then       string // the fault of all later requests
 	After      string // of the fault cut: the text in the last object that the client gets
-	PauseMs    int    `json:"pause_ms"` // the least time between the first two requests
+	PauseMs    int    `json:"pause_ms"` // the least time between the last faulty request and the next one
+	Repeat     int    // how often the call is made; 0 = once
+	Budget     bool   // the retries of these calls must fit the budget of docs/writing-a-client.md
 	// Reconnect repeats the last connect and the call until the result is right. It is for results
 	// that need a timely answer, which a loaded machine may not give.
 	Reconnect bool
@@ -106,7 +108,10 @@ func (r *run) step(s step) {
 	}
 	s.After = strings.Replace(s.After, "@", r.prefix, 1)
 	r.proxies.plan(s)
-	got := r.call(r.t, call)
+	began, got := time.Now(), r.call(r.t, call)
+	for range s.Repeat - 1 {
+		got = r.call(r.t, call)
+	}
 	for try := 0; s.Reconnect && try < 20 && !r.matches(got, s.Want); try++ {
 		r.call(r.t, r.connect)
 		got = r.call(r.t, call)
@@ -118,8 +123,14 @@ func (r *run) step(s step) {
 	if s.Fault != "" && faults < max(s.Times, 1) {
 		r.t.Fatalf("%s: the fault %s met only %d requests", s.Call, s.Fault, faults)
 	}
-	if least := time.Duration(s.PauseMs) * time.Millisecond; least > 0 && arrivals[1].Sub(arrivals[0]) < least {
-		r.t.Errorf("%s: the second request came after %v, want at least %v", s.Call, arrivals[1].Sub(arrivals[0]), least)
+	if least := time.Duration(s.PauseMs) * time.Millisecond; least > 0 {
+		if pause := arrivals[faults].Sub(arrivals[faults-1]); pause < least {
+			r.t.Errorf("%s: the next request came after %v, want at least %v", s.Call, pause, least)
+		}
+	}
+	// On a slow machine, an attempt may time out. The first retry after that is free.
+	if most := 20 + 2*time.Since(began).Seconds() + float64(s.Repeat)/2; s.Budget && float64(faults-s.Repeat) > most {
+		r.t.Errorf("%s: %d calls made %d requests, want at most %.0f retries", s.Call, s.Repeat, faults, most)
 	}
 }
 

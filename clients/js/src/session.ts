@@ -1,4 +1,5 @@
 import { Fields } from "./arguments.js";
+import { RetryBudget, spread } from "./budget.js";
 import { Endpoint, Endpoints, plainRequest } from "./endpoints.js";
 import { Conflict, errorOf, OutcomeUnknown, Problem, QuorateError, unanswered } from "./errors.js";
 import { parse } from "./results.js";
@@ -34,15 +35,18 @@ const fetchRepeats = !("process" in globalThis);
 
 /** What a client shares with its locks and leases: it sends requests until they succeed or fail for good. */
 export class Session {
+  private readonly retries = new RetryBudget();
+
   constructor(readonly endpoints: Endpoints, private readonly token: Token, readonly timeout: number) {}
 
   async call(request: Request): Promise<Answer> {
     const { signal, wait = 0 } = request, timeout = Math.min(request.timeout ?? Infinity, this.timeout);
     signal?.throwIfAborted();
     let deadline = performance.now() + timeout, pause = 25, unknown = false;
+    const renews = request.timeout !== undefined; // only locks and leases set a timeout of their own
     let endpoint: Endpoint | undefined, identity: Fields = {};
     let error = await until(this.endpoints.check(timeout / 4), signal);
-    for (let again = !error; again && !signal?.aborted; pause = Math.min(pause * 2, 1000)) {
+    for (let again = !error, attempts = 1; again && !signal?.aborted; attempts++) {
       // Another token or cluster would not know the idempotency key, and write a second time.
       if (!unknown) {
         identity = { "Authorization": await this.authorization(deadline, signal), "Quorate-Expect-Cluster": this.endpoints.cluster };
@@ -52,9 +56,12 @@ export class Session {
       endpoint = this.endpoints.pick(endpoint);
       // A node that has vanished must not use up the whole time.
       const result = await this.attempt(endpoint, request, identity, Math.min(deadline - began, timeout * 0.4, 60_000));
+      if (!(result instanceof QuorateError && result.retryable)) this.retries.succeeded(attempts > 1);
       if (!(result instanceof QuorateError)) return result;
       error = result;
       again = error.retryable;
+      const overloaded = error.code === "overloaded", unreached = !error.status && error.code === "unavailable";
+      const free = renews || unreached || !again || (attempts === 1 && !overloaded);
       unknown ||= error instanceof OutcomeUnknown || (fetchRepeats && request.writes === true && error.retryable);
       const took = performance.now() - began;
       deadline += Math.min(took, wait);
@@ -68,9 +75,14 @@ export class Session {
         const mixed = await until(this.endpoints.check(timeout / 4), signal);
         [error, again] = [mixed ?? error, !mixed && !unknown];
       }
-      const least = error.code === "overloaded" || this.endpoints.all.length === 1 ? error.retryAfter : 0;
-      again &&= performance.now() + Math.max(pause, least) < deadline - 50;
-      if (again) await sleep(Math.max(pause * (0.5 + Math.random() / 2), least), signal);
+      const triedAll = this.endpoints.all.length <= (renews ? 1 : attempts); // a renewal keeps trying the others
+      for (let least = overloaded || triedAll ? error.retryAfter : 0; again; least = 0) {
+        const left = deadline - 50 - performance.now();
+        again = Math.max(pause, least) < left && !signal?.aborted;
+        if (again) await sleep(Math.max(pause * (0.5 + Math.random() / 2), Math.min(spread(least), left)), signal);
+        pause = Math.min(pause * 2, 1000);
+        if (again && (free || this.retries.take())) break;
+      }
     }
     // Only the shard's own verdict on a write also covers the attempts before it.
     if (unknown && !(error instanceof Conflict)) throw inDoubt(request, error);

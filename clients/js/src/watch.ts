@@ -3,6 +3,7 @@ import { errorOf, Unavailable } from "./errors.js";
 import { WatchOptions } from "./options.js";
 import { Change, Changes, parse, Wire } from "./results.js";
 import { Answer, Session } from "./session.js";
+import { spread } from "./budget.js";
 import { sleep } from "./time.js";
 
 /** After this long without a byte, the watch goes to another node. Nodes send a mark every 5 seconds. */
@@ -16,6 +17,7 @@ export async function* watch(session: Session, options: WatchOptions): AsyncGene
   const { signal } = options, known = new Set<string>(); // with initial: the keys that the caller has, in base64
   let cluster = given as string | undefined, last: Changes | undefined;
   for (let pause = 25; ; pause = Math.min(pause * 2, 1000)) {
+    let retryAfter = 0;
     try {
       const headers = { "Accept": "application/x-ndjson", "Quorate-Cluster": query["since"] && cluster };
       const answer = await session.call({ method: "GET", target: target("/v1/watch", query), headers, signal, stream: true });
@@ -34,9 +36,10 @@ export async function* watch(session: Session, options: WatchOptions): AsyncGene
       }
     } catch (error) {
       if (!(error instanceof Unavailable) || !last) throw error;
+      retryAfter = error.retryAfter;
       yield { ...last, changes: [], waiting: error.message };
     }
-    await sleep(pause * (0.5 + Math.random() / 2), signal);
+    await sleep(Math.max(pause * (0.5 + Math.random() / 2), spread(retryAfter)), signal);
   }
 }
 
