@@ -102,6 +102,9 @@ func (s *Server) getOpenAPI(x *exchange) error {
 }
 
 func (s *Server) getMetrics(x *exchange) error {
+	if _, err := x.query.flag("summary"); err != nil { // the handler reads it
+		return err
+	}
 	if err := x.query.done(); err != nil {
 		return err
 	}

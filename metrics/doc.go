@@ -15,4 +15,5 @@
 //	    are removed at the next scrape.
 //	M5  Names begin with quorate_ and use base units (seconds, bytes); counters end in _total.
 //	    docs/metrics.md lists exactly what is served.
+//	M6  The number of series in a summary does not depend on the number of shards.
 package metrics

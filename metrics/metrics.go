@@ -37,11 +37,13 @@ type Options struct {
 // Metrics holds all metrics of one node. Its methods may be called from any
 // goroutine and do not block.
 type Metrics struct {
-	registry *prometheus.Registry
-	log      *slog.Logger
-	source   atomic.Pointer[func() Snapshot]
+	registry   *prometheus.Registry
+	summarized *prometheus.Registry // the same with summary instead of shards
+	log        *slog.Logger
+	source     atomic.Pointer[func() Snapshot]
 
 	shards     *shards
+	summary    *summary
 	requests   *requests
 	operations *operations
 	router     *routerStats
@@ -60,24 +62,26 @@ func New(o Options) *Metrics {
 	if o.Release == "" {
 		o.Release = "unknown"
 	}
-	m := &Metrics{registry: prometheus.NewRegistry(), log: o.Logger}
-	m.registry.MustRegister(
+	m := &Metrics{registry: prometheus.NewRegistry(), summarized: prometheus.NewRegistry(), log: o.Logger}
+	r := maker{m.registry, m.summarized}
+	r.register(
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
-	r := maker{m.registry}
 	r.gauge("quorate_build_info", "Always 1; the labels describe the binary.", "release", "go").
 		WithLabelValues(o.Release, runtime.Version()).Set(1)
 	m.logSync = r.histogram("quorate_log_sync_seconds",
 		"Time that one sync of the shared Raft log took.", syncBuckets()).WithLabelValues().(prometheus.Histogram)
-	m.shards = newShards(r)
+	m.shards = newShards(maker{m.registry})
+	m.summary = newSummary(maker{m.summarized})
 	m.requests, m.operations = newRequests(r), newOperations(r)
 	m.router = newRouterStats(r)
 	m.txns = newTxnStats(r)
 	m.watches = newWatchStats(r)
 	m.mesh = newMeshStats(r, o.PeerClasses)
 	m.placement = newPlacementStats(r)
-	m.registry.MustRegister(newStatus(m))
+	m.registry.MustRegister(newStatus(m, false))
+	m.summarized.MustRegister(newStatus(m, true))
 	return m
 }
 
@@ -85,12 +89,20 @@ func New(o Options) *Metrics {
 // about a second.
 func (m *Metrics) Watch(source func() Snapshot) { m.source.Store(&source) }
 
-// Handler serves the metrics.
+// Handler serves the metrics. With the query parameter summary, the series do not grow with the shards.
 func (m *Metrics) Handler() http.Handler {
-	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{
+	opts := promhttp.HandlerOpts{
 		ErrorLog:            slog.NewLogLogger(m.log.Handler(), slog.LevelWarn),
 		ErrorHandling:       promhttp.ContinueOnError,
 		MaxRequestsInFlight: scrapesMax,
+	}
+	full, summarized := promhttp.HandlerFor(m.registry, opts), promhttp.HandlerFor(m.summarized, opts)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if q := r.URL.Query(); q.Has("summary") && q.Get("summary") != "false" {
+			summarized.ServeHTTP(w, r)
+		} else {
+			full.ServeHTTP(w, r)
+		}
 	})
 }
 
@@ -98,23 +110,29 @@ func (m *Metrics) Handler() http.Handler {
 func (m *Metrics) LogSync(took time.Duration) { m.logSync.Observe(took.Seconds()) }
 
 // maker creates and registers metrics.
-type maker struct{ registry *prometheus.Registry }
+type maker []*prometheus.Registry
+
+func (r maker) register(all ...prometheus.Collector) {
+	for _, registry := range r {
+		registry.MustRegister(all...)
+	}
+}
 
 func (r maker) counter(name, help string, labels ...string) *prometheus.CounterVec {
 	v := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
-	r.registry.MustRegister(v)
+	r.register(v)
 	return v
 }
 
 func (r maker) gauge(name, help string, labels ...string) *prometheus.GaugeVec {
 	v := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
-	r.registry.MustRegister(v)
+	r.register(v)
 	return v
 }
 
 func (r maker) histogram(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 	v := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels)
-	r.registry.MustRegister(v)
+	r.register(v)
 	return v
 }
 

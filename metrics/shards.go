@@ -23,6 +23,7 @@ type shards struct {
 // shard holds the children of one shard.
 type shard struct {
 	lastTerm atomic.Uint64 // the newest term that this node led
+	shared   bool          // by several shards, whose terms say nothing about each other
 
 	leaderships prometheus.Counter
 	proposals   pair
@@ -93,6 +94,7 @@ func (s *shards) resolve(label string) *shard {
 		return pair{v.WithLabelValues(append(labels, result(true))...), v.WithLabelValues(append(labels, result(false))...)}
 	}
 	c := &shard{
+		shared:        label == labelOther,
 		leaderships:   s.leaderships.WithLabelValues(label),
 		proposals:     twin(s.proposals, label),
 		taken:         twin(s.snapshots, label, "taken"),
@@ -127,82 +129,104 @@ func (s *shards) drop(label string) {
 	}
 }
 
-func (m *Metrics) shard(id kv.ServerID) *shard { return m.shards.table.get(id.Shard) }
+// shard returns the counters of a replica: its own, and those in the summary.
+func (m *Metrics) shard(id kv.ServerID) [2]*shard {
+	return [2]*shard{m.shards.table.get(id.Shard), m.summary.shard(id.Shard)}
+}
 
 // LeaderChanged counts when this node becomes leader, once per term.
 func (m *Metrics) LeaderChanged(id kv.ServerID, term uint64, leader kv.NodeID) {
 	if leader != id.Node {
 		return
 	}
-	if s := m.shard(id); s.lastTerm.Swap(term) != term {
-		s.leaderships.Inc()
+	for _, s := range m.shard(id) {
+		if s.shared || s.lastTerm.Swap(term) != term {
+			s.leaderships.Inc()
+		}
 	}
 }
 
 // Proposed counts an entry of so many commands and bytes that was answered.
 func (m *Metrics) Proposed(id kv.ServerID, commands, bytes int, took time.Duration, ok bool) {
-	s := m.shard(id)
-	s.proposals.of(ok).Add(float64(commands))
-	s.propose.bytes.Add(float64(bytes))
-	s.propose.commands.Observe(float64(commands))
-	s.propose.seconds.Observe(took.Seconds())
+	for _, s := range m.shard(id) {
+		s.proposals.of(ok).Add(float64(commands))
+		s.propose.bytes.Add(float64(bytes))
+		s.propose.commands.Observe(float64(commands))
+		s.propose.seconds.Observe(took.Seconds())
+	}
 }
 
 // ProposalRefused counts a command that was refused because the queue was full.
-func (m *Metrics) ProposalRefused(id kv.ServerID) { m.shard(id).propose.refused.Inc() }
+func (m *Metrics) ProposalRefused(id kv.ServerID) {
+	for _, s := range m.shard(id) {
+		s.propose.refused.Inc()
+	}
+}
 
 // Applied counts entries that the state machine applied.
 func (m *Metrics) Applied(id kv.ServerID, entries int, took time.Duration) {
-	s := m.shard(id)
-	s.applied.entries.Add(float64(entries))
-	s.applied.seconds.Observe(took.Seconds())
+	for _, s := range m.shard(id) {
+		s.applied.entries.Add(float64(entries))
+		s.applied.seconds.Observe(took.Seconds())
+	}
 }
 
 // LogWritten counts a synced write to a replica's log.
 func (m *Metrics) LogWritten(id kv.ServerID, entries, bytes int, took time.Duration) {
-	s := m.shard(id)
-	s.log.entries.Add(float64(entries))
-	s.log.bytes.Add(float64(bytes))
-	s.log.seconds.Observe(took.Seconds())
+	for _, s := range m.shard(id) {
+		s.log.entries.Add(float64(entries))
+		s.log.bytes.Add(float64(bytes))
+		s.log.seconds.Observe(took.Seconds())
+	}
 }
 
 // LogStalled counts when a write to the log passes its deadline.
 func (m *Metrics) LogStalled(id kv.ServerID, stalled bool) {
 	if stalled {
-		m.shard(id).log.stalls.Inc()
+		for _, s := range m.shard(id) {
+			s.log.stalls.Inc()
+		}
 	}
 }
 
 // ReadRound counts a round of the read index for so many reads.
 func (m *Metrics) ReadRound(id kv.ServerID, reads int, took time.Duration, ok bool) {
-	s := m.shard(id)
-	s.read.rounds.of(ok).Inc()
-	s.read.seconds.Observe(took.Seconds())
-	if ok {
-		s.read.reads.Add(float64(reads))
+	for _, s := range m.shard(id) {
+		s.read.rounds.of(ok).Inc()
+		s.read.seconds.Observe(took.Seconds())
+		if ok {
+			s.read.reads.Add(float64(reads))
+		}
 	}
 }
 
 // SnapshotTaken counts a snapshot that was taken here.
 func (m *Metrics) SnapshotTaken(id kv.ServerID, took time.Duration, err error) {
-	s := m.shard(id)
-	s.taken.of(err == nil).Inc()
-	s.persist.Observe(took.Seconds())
+	for _, s := range m.shard(id) {
+		s.taken.of(err == nil).Inc()
+		s.persist.Observe(took.Seconds())
+	}
 }
 
 // SnapshotSent counts a snapshot sent to a follower, including failed ones.
 func (m *Metrics) SnapshotSent(id kv.ServerID, _ kv.NodeID, bytes int64, _ time.Duration, err error) {
-	s := m.shard(id)
-	s.sent.of(err == nil).Inc()
-	s.sentBytes.Add(float64(bytes))
+	for _, s := range m.shard(id) {
+		s.sent.of(err == nil).Inc()
+		s.sentBytes.Add(float64(bytes))
+	}
 }
 
 // SnapshotReceived counts a snapshot that came from the leader, or broke off.
 func (m *Metrics) SnapshotReceived(id kv.ServerID, bytes int64, _ time.Duration, err error) {
-	s := m.shard(id)
-	s.received.of(err == nil).Inc()
-	s.receivedBytes.Add(float64(bytes))
+	for _, s := range m.shard(id) {
+		s.received.of(err == nil).Inc()
+		s.receivedBytes.Add(float64(bytes))
+	}
 }
 
 // ReplicaFailed counts a replica that stopped for good.
-func (m *Metrics) ReplicaFailed(id kv.ServerID, _ error) { m.shard(id).failures.Inc() }
+func (m *Metrics) ReplicaFailed(id kv.ServerID, _ error) {
+	for _, s := range m.shard(id) {
+		s.failures.Inc()
+	}
+}

@@ -28,6 +28,7 @@ type Snapshot struct {
 	// of other nodes are kept (M4).
 	Cluster kv.ClusterInfo
 	Members []kv.NodeInfo
+	Shards  []kv.ShardID // the data shards of the cluster; the lowest are named in a summary (M6)
 	// Placement is the state of the control plane; nil unless this node leads the meta shard.
 	Placement *Placement
 	// Keyspaces are those that this node leads.

@@ -10,7 +10,8 @@ import (
 
 // status collects state, as opposed to events.
 type status struct {
-	m *Metrics
+	m          *Metrics
+	summarized bool
 
 	node     []reading[Snapshot]
 	replica  []reading[Replica]
@@ -31,33 +32,35 @@ type status struct {
 
 // reading is one metric that is read from a T.
 type reading[T any] struct {
+	name  string
 	desc  *prometheus.Desc
 	kind  prometheus.ValueType
 	value func(*T) float64
 }
 
 func gaugeOf[T any](name, help string, value func(*T) float64, labels ...string) reading[T] {
-	return reading[T]{prometheus.NewDesc(name, help, labels, nil), prometheus.GaugeValue, value}
+	return reading[T]{name, prometheus.NewDesc(name, help, labels, nil), prometheus.GaugeValue, value}
 }
 
 func counterOf[T any](name, help string, value func(*T) float64, labels ...string) reading[T] {
-	return reading[T]{prometheus.NewDesc(name, help, labels, nil), prometheus.CounterValue, value}
+	return reading[T]{name, prometheus.NewDesc(name, help, labels, nil), prometheus.CounterValue, value}
 }
 
-func newStatus(m *Metrics) *status {
+func newStatus(m *Metrics, summarized bool) *status {
 	return &status{
-		m:        m,
-		node:     slices.Concat(clusterReadings(), connectionReadings(), txnReadings(), storageReadings()),
-		replica:  replicaReadings(),
-		keyspace: keyspaceReadings(),
-		class:    classReadings(),
-		info:     prometheus.NewDesc("quorate_node_info", "Always 1; the labels identify the node.", []string{"node", "name", "zone"}, nil),
-		ready:    prometheus.NewDesc("quorate_ready", "Whether a check of readiness passes.", []string{"check"}, nil),
-		inFlight: prometheus.NewDesc("quorate_http_in_flight", "HTTP requests in progress.", []string{"kind"}, nil),
-		nodes:    prometheus.NewDesc("quorate_cluster_nodes", "Nodes of the cluster as this node knows them.", []string{"state"}, nil),
-		secrets:  prometheus.NewDesc("quorate_cluster_secret", "Always 1; the cluster secrets that this node accepts, by their ids and whether the node uses them.", []string{"secret", "use"}, nil),
-		begins:   prometheus.NewDesc("quorate_certificate_not_before_timestamp_seconds", "Unix time at which the certificate in quorate_certificate_not_after_timestamp_seconds became valid.", []string{"certificate"}, nil),
-		ends:     prometheus.NewDesc("quorate_certificate_not_after_timestamp_seconds", "Unix time at which the first certificate in a configured certificate file expires.", []string{"certificate"}, nil),
+		m:          m,
+		summarized: summarized,
+		node:       slices.Concat(clusterReadings(), connectionReadings(), txnReadings(), storageReadings()),
+		replica:    replicaReadings(),
+		keyspace:   keyspaceReadings(),
+		class:      classReadings(),
+		info:       prometheus.NewDesc("quorate_node_info", "Always 1; the labels identify the node.", []string{"node", "name", "zone"}, nil),
+		ready:      prometheus.NewDesc("quorate_ready", "Whether a check of readiness passes.", []string{"check"}, nil),
+		inFlight:   prometheus.NewDesc("quorate_http_in_flight", "HTTP requests in progress.", []string{"kind"}, nil),
+		nodes:      prometheus.NewDesc("quorate_cluster_nodes", "Nodes of the cluster as this node knows them.", []string{"state"}, nil),
+		secrets:    prometheus.NewDesc("quorate_cluster_secret", "Always 1; the cluster secrets that this node accepts, by their ids and whether the node uses them.", []string{"secret", "use"}, nil),
+		begins:     prometheus.NewDesc("quorate_certificate_not_before_timestamp_seconds", "Unix time at which the certificate in quorate_certificate_not_after_timestamp_seconds became valid.", []string{"certificate"}, nil),
+		ends:       prometheus.NewDesc("quorate_certificate_not_after_timestamp_seconds", "Unix time at which the first certificate in a configured certificate file expires.", []string{"certificate"}, nil),
 
 		placement: placementReadings(),
 		changes:   prometheus.NewDesc("quorate_placement_changes_under_way", "Running moves, splits and merges of shards.", []string{"kind"}, nil),
@@ -280,11 +283,7 @@ func (s *status) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	collect(out, s.node, &snap)
-	for i := range snap.Replicas {
-		if id := snap.Replicas[i].Status.ID.Shard; s.m.shards.table.has(id) {
-			collect(out, s.replica, &snap.Replicas[i], decimal(id))
-		}
-	}
+	s.collectReplicas(out, &snap)
 	for i := range snap.Keyspaces {
 		collect(out, s.keyspace, &snap.Keyspaces[i], snap.Keyspaces[i].Name)
 	}
@@ -333,6 +332,18 @@ func (s *status) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
+func (s *status) collectReplicas(out chan<- prometheus.Metric, snap *Snapshot) {
+	if s.summarized {
+		s.m.summary.collect(out, s.replica, snap)
+		return
+	}
+	for i := range snap.Replicas {
+		if id := snap.Replicas[i].Status.ID.Shard; s.m.shards.table.has(id) {
+			collect(out, s.replica, &snap.Replicas[i], decimal(id))
+		}
+	}
+}
+
 func collect[T any](out chan<- prometheus.Metric, readings []reading[T], from *T, labels ...string) {
 	for _, r := range readings {
 		out <- prometheus.MustNewConstMetric(r.desc, r.kind, r.value(from), labels...)
@@ -347,6 +358,7 @@ func (m *Metrics) forget(s *Snapshot) {
 		held[s.Replicas[i].Status.ID.Shard] = true
 	}
 	m.shards.table.keep(func(id kv.ShardID) bool { return held[id] })
+	m.summary.counters.table.keep(func(id kv.ShardID) bool { return held[id] && m.summary.names(id) })
 	if len(s.Members) == 0 {
 		return
 	}

@@ -103,6 +103,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7001"
         prometheus.io/path: /metrics
+        prometheus.io/param_summary: "true"
     spec:
       # Longer than QUORATE_SHUTDOWN_WAIT, in which the node transfers its leaders.
       terminationGracePeriodSeconds: 30

@@ -110,6 +110,9 @@ func snapshot(n *Node, edge *httpd.Server) metrics.Snapshot {
 		Cluster: n.control.Cluster(ctx),
 		Members: n.control.Nodes(ctx),
 	}
+	for _, h := range n.machine.State().Shards() {
+		s.Shards = append(s.Shards, kv.ShardID(h.Current.Shard))
+	}
 	if f, ok := n.control.Figures(); ok {
 		p := metrics.Placement(f)
 		s.Placement = &p

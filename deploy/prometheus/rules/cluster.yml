@@ -36,7 +36,7 @@ groups:
           command: quorate nodes
 
       - alert: QuorateShardWithoutLeader
-        expr: sum by (shard) (quorate_shard_leader{shard!="1"}) == 0
+        expr: sum by (shard) (quorate_shard_leader{shard!~"1|other"}) == 0
         for: 20s
         labels: {severity: critical}
         annotations:
@@ -44,8 +44,23 @@ groups:
           description: "Its keys can only be read with consistency=stale. Start its nodes until a majority of its replicas is back."
           command: quorate shards
 
+      # Those that the alert above cannot name, because they have no series of their own.
+      - alert: QuorateMoreShardsWithoutLeader
+        expr: >-
+          max(quorate_placement_shards_without_leader)
+          - (count(sum by (shard) (quorate_shard_leader{shard!~"1|other"}) == 0) or vector(0)) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} shards have no leader"
+          description: "Their keys can only be read with consistency=stale. Start their nodes until a majority of their replicas is back."
+          command: quorate shards
+
+      # For the shards that share the label "other", the average counts.
       - alert: QuorateLeaderFlapping
-        expr: sum by (shard) (increase(quorate_shard_leaderships_total[15m])) > 6
+        expr: >-
+          (sum by (shard) (increase(quorate_shard_leaderships_total{shard!="other"}[15m]))
+          or sum by (shard) (increase(quorate_shard_leaderships_total[15m])) / clamp_min(sum by (shard) (quorate_shard_leader), 1)) > 6
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.shard }} has changed its leader {{ $value | printf \"%.0f\" }} times in 15 minutes"
@@ -62,7 +77,9 @@ groups:
           command: quorate shards
 
       - alert: QuorateReplicaLagging
-        expr: max by (shard) (quorate_shard_commit_index) - on (shard) group_right () quorate_shard_applied_index > 5000
+        expr: >-
+          (max by (shard) (quorate_shard_commit_index) - on (shard) group_right () quorate_shard_applied_index
+          or quorate_shard_lag_entries{shard="other"} + 0) > 5000
         for: 2m
         labels: {severity: warning}
         annotations:

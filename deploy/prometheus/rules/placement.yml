@@ -58,7 +58,7 @@ groups:
           command: quorate shards
 
       - alert: QuorateShardTooLarge
-        expr: max by (shard) (quorate_shard_bytes{shard!="1"}) / on () group_left () max(quorate_placement_split_bytes > 0) > 2
+        expr: max by (shard) (quorate_shard_bytes{shard!~"1|other"}) / on () group_left () max(quorate_placement_split_bytes > 0) > 2
         for: 30m
         labels: {severity: warning}
         annotations:

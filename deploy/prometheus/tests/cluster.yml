@@ -90,6 +90,36 @@ tests:
               description: "Its keys can only be read with consistency=stale. Start its nodes until a majority of its replicas is back."
               command: "quorate shards"
 
+  # Shard 3 has an alert of its own. Later, two shards without their own series lose their leaders, too.
+  - name: QuorateMoreShardsWithoutLeader
+    interval: 10s
+    input_series:
+      - {series: 'quorate_shard_leader{instance="node1:7001", shard="3"}', values: '0x60'}
+      - {series: 'quorate_placement_shards_without_leader{instance="node1:7001"}', values: '1x20 3x40'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: QuorateMoreShardsWithoutLeader
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: QuorateMoreShardsWithoutLeader
+        exp_alerts:
+          - exp_labels: {severity: "critical"}
+            exp_annotations:
+              summary: "2 shards have no leader"
+              description: "Their keys can only be read with consistency=stale. Start their nodes until a majority of their replicas is back."
+              command: "quorate shards"
+
+  # One failover of a thousand shards is no flapping.
+  - name: QuorateLeaderFlapping of other shards
+    interval: 10s
+    input_series:
+      - {series: 'quorate_shard_leaderships_total{instance="node1:7001", shard="other"}', values: '0x30 1000x60'}
+      - {series: 'quorate_shard_leader{instance="node1:7001", shard="other"}', values: '1000x90'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: QuorateLeaderFlapping
+        exp_alerts: []
+
   # Two changes in a row are a failover and the way back; one a minute is too much.
   - name: QuorateLeaderFlapping
     interval: 10s

@@ -15,6 +15,7 @@ spec:
     - port: http
       scheme: {{ include "quorate.scheme" . }}
       interval: {{ .Values.monitoring.interval }}
+      params: {summary: ["true"]}
       authorization:
         credentials: {name: {{ include "quorate.secret" . }}, key: metrics.token}
       {{- if .Values.tls.enabled }}
