@@ -2,6 +2,7 @@ package httpd
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"net/http"
 	"strconv"
@@ -26,6 +27,21 @@ func (s *Server) withPlace(ctx context.Context, conn net.Conn) context.Context {
 func (x *exchange) place() *gateway.Place {
 	p, _ := x.r.Context().Value(placeKey{}).(*gateway.Place)
 	return p
+}
+
+// queuedTLS returns Options.TLS with handshakes that wait for their turn.
+func (s *Server) queuedTLS() *tls.Config {
+	if s.opts.TLS == nil {
+		return nil
+	}
+	config := s.opts.TLS.Clone()
+	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if err := s.gateway.AwaitHandshake(hello); err != nil || s.opts.TLS.GetConfigForClient == nil {
+			return s.opts.TLS, err
+		}
+		return s.opts.TLS.GetConfigForClient(hello)
+	}
+	return config
 }
 
 // onState frees the places of connections that have ended.

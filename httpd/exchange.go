@@ -39,6 +39,7 @@ type exchange struct {
 	w      http.ResponseWriter
 	r      *http.Request
 	gate   gateway.Request // the only way to keys, and the request's deadline
+	early  gateway.EarlyTurn
 	method string
 	route  string
 	id     string // of the request
@@ -73,7 +74,15 @@ const bufBytesKept = 64 << 10
 // ServeHTTP answers one request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	started := time.Now()
+	var turn gateway.EarlyTurn
+	if s.gateway.Crowded() {
+		var ok bool
+		if turn, ok = s.waitEarly(w, r, started); !ok {
+			return
+		}
+	}
 	x := s.pool.Get().(*exchange)
+	x.early = turn
 	x.w, x.r, x.method, x.id = w, r, r.Method, timing.NewID()
 	defer s.finish(x, started)
 	w.Header()[headerRequestID] = []string{x.id}
@@ -111,6 +120,7 @@ func (s *Server) finish(x *exchange, started time.Time) {
 			x.fail(&kv.Error{Code: kv.CodeInternal, Outcome: kv.OutcomeUnknown, Detail: "see the log of this node"})
 		}
 	}
+	x.early.End()
 	ended := x.gate.End(x.code, x.outcome)
 	if f := s.opts.Hooks.Request; f != nil {
 		f(RequestInfo{

@@ -53,8 +53,14 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 // `a//b` with a redirect that turns a PUT into a GET (invariant 4).
 func (s *Server) routes() *mux.Router {
 	m := mux.NewRouter().SkipClean(true)
+	s.early = map[string]*endpoint{}
 	add := func(path string, class gateway.Class, methods ...method) {
-		m.Handle(path, newEndpoint(path, class, methods))
+		e := newEndpoint(path, class, methods)
+		m.Handle(path, e)
+		if methods[0].op != "" {
+			fixed, _, _ := strings.Cut(path, "{")
+			s.early[fixed] = e
+		}
 	}
 	keys := func(name string, op kv.ClientOp, h func(*exchange) error) method {
 		return method{name, gateway.NeedKeys, op, h}
@@ -159,7 +165,7 @@ func (e *endpoint) serve(x *exchange, started time.Time) {
 	}
 	x.s.gateway.Begin(x.r.Context(), &x.gate, gateway.Info{
 		Class: e.class, Need: m.needs, Op: m.op, Changes: m.name != http.MethodGet, Place: x.place(), Started: started,
-		ID: x.id, Parent: x.traceParent(),
+		ID: x.id, Parent: x.traceParent(), Early: &x.early,
 	})
 	explain, badExplain := x.wantsTiming()
 	x.explain = explain

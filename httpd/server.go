@@ -118,6 +118,7 @@ type Server struct {
 	conns   *h1.Server
 	origins *origins
 	pages   map[string]*endpoint // of the web console, by path
+	early   map[string]*endpoint // whose requests may wait before they are routed, by path
 	self    []string             // this node's id as a header value
 	openapi []byte
 	cluster atomic.Pointer[[]string] // the cluster's id as a header value
@@ -157,7 +158,7 @@ func New(opts Options) *Server {
 		ConnContext:       s.withPlace,
 		ConnState:         s.onState,
 		ErrorLog:          slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
-	}, h1.Options{Prefix: keyPrefix, Also: accompaniesKeys, TLS: opts.TLS, Logger: opts.Logger, CloseGrace: l.CloseGrace, Admit: s.admitOrRefuse})
+	}, h1.Options{Prefix: keyPrefix, Also: accompaniesKeys, TLS: s.queuedTLS(), Logger: opts.Logger, CloseGrace: l.CloseGrace, Admit: s.admitOrRefuse})
 	return s
 }
 

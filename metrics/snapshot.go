@@ -3,6 +3,7 @@ package metrics
 import (
 	"time"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -33,6 +34,8 @@ type Snapshot struct {
 	Placement *Placement
 	// Keyspaces are those that this node leads.
 	Keyspaces []Keyspace
+	// Admission is the state of the queue in which requests wait.
+	Admission admission.Status
 }
 
 // Placement is the pending work of the control plane.

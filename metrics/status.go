@@ -50,7 +50,7 @@ func newStatus(m *Metrics, summarized bool) *status {
 	return &status{
 		m:          m,
 		summarized: summarized,
-		node:       slices.Concat(clusterReadings(), connectionReadings(), txnReadings(), storageReadings()),
+		node:       slices.Concat(clusterReadings(), connectionReadings(), admissionReadings(), txnReadings(), storageReadings()),
 		replica:    replicaReadings(),
 		keyspace:   keyspaceReadings(),
 		class:      classReadings(),

@@ -17,6 +17,8 @@ type Hooks struct {
 	Proposed func(id kv.ServerID, commands, bytes int, took time.Duration, ok bool)
 	// Refused: the queue of proposals was full.
 	Refused func(id kv.ServerID)
+	// Backlog: proposals have lately arrived faster than the log takes them.
+	Backlog func(id kv.ServerID)
 	// Applied: the state machine applied so many entries.
 	Applied func(id kv.ServerID, entries int, took time.Duration)
 	// Synced: the log store wrote entries and synced them.

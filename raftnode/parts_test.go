@@ -166,6 +166,23 @@ func TestQueueWaitsForTheSameCallers(t *testing.T) {
 	})
 }
 
+func TestQueueReportsABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := &queue{wake: make(chan struct{}, 1)}
+		for range 3 {
+			q.push(&proposal{command: kv.EntryCommand{Data: make([]byte, kv.EntryGroupBytesMax)}})
+		}
+		for i, want := range []bool{false, true, false} { // the third entry takes all that is left
+			q.take()
+			if q.backlogged() != want {
+				t.Errorf("after entry %d: backlogged is not %t", i+1, want)
+			}
+			time.Sleep(2 * backlogAfter)
+			q.finish()
+		}
+	})
+}
+
 func TestQueueGroups(t *testing.T) {
 	q := &queue{wake: make(chan struct{}, 1)}
 	push := func(n, size int) {

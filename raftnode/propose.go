@@ -176,6 +176,9 @@ func (w *proposer) gather() *group {
 		if len(members) == 0 {
 			continue
 		}
+		if hook := w.r.host.opts.Hooks.Backlog; hook != nil && w.queue.backlogged() {
+			hook(w.r.id)
+		}
 		g := &group{inst: inst, term: term, members: members, start: time.Now()}
 		for _, p := range members {
 			g.bytes += len(p.command.Data)

@@ -14,6 +14,8 @@ const (
 	// replica.
 	queueCommandsMax = 8192
 	queueBytesMax    = 64 << 20
+	// backlogAfter is how long all entries must have been full until the log counts as too slow.
+	backlogAfter = 250 * time.Millisecond
 
 	// pipelineCommandsMin and pipelineBytesMin are how much must be queued before another entry
 	// is put in flight. With less, it is cheaper to wait and let more commands share an entry.
@@ -56,6 +58,8 @@ type queue struct {
 	inFlight int // groups that were taken and not finished
 	// progress is when a group was last finished, or taken while no other was in flight.
 	progress time.Time
+	// behind is since when every group has left proposals behind; zero if the last one has not.
+	behind time.Time
 
 	// Callers who were answered together often send their next commands together. If the first of
 	// these went ahead, all others would wait for its entry. So after an entry, the next one is made
@@ -159,10 +163,22 @@ func (q *queue) take() []*proposal {
 			q.taken = time.Now()
 		}
 	}
-	if len(q.waiting) > 0 {
-		q.signal() // for another lane
+	if len(q.waiting) == 0 {
+		q.behind = time.Time{}
+		return group
 	}
+	if q.behind.IsZero() {
+		q.behind = time.Now()
+	}
+	q.signal() // for another lane
 	return group
+}
+
+// backlogged reports whether more proposals have waited than fit into an entry, for backlogAfter.
+func (q *queue) backlogged() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return !q.behind.IsZero() && time.Since(q.behind) > backlogAfter
 }
 
 // expect is called before the callers of an entry are answered. The next entry waits for them as long
@@ -224,7 +240,7 @@ func (q *queue) putBack(group []*proposal) {
 func (q *queue) failAll(err error) {
 	q.mu.Lock()
 	waiting := q.waiting
-	q.waiting, q.bytes = nil, 0
+	q.waiting, q.bytes, q.behind = nil, 0, time.Time{}
 	q.mu.Unlock()
 	for _, p := range waiting {
 		if p.state.CompareAndSwap(proposalWaiting, proposalTaken) {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -25,9 +26,9 @@ const largeBytes = 64 << 10
 type attempts struct {
 	r  *Router
 	op Op
-	// large is set for a write of more than largeBytes, and for renewals and revocations of leases. It
-	// waits its turn at a full queue.
-	large bool
+	// patient is set for a request that waits its turn at a full queue: a write of more than largeBytes, a
+	// renewal or revocation of leases, a step of a transaction that holds locks, and what its sender marks.
+	patient bool
 
 	// doubt means that an attempt of a write may have been applied, or that the latest attempt
 	// of a read had no answer.
@@ -140,13 +141,16 @@ func (a *attempts) timeout() time.Duration {
 // attempt, or the request's final error.
 func (a *attempts) again(ctx context.Context, cause error) error {
 	e := a.note(cause)
+	if sender, _ := admission.SenderOf(ctx); sender.Waits() {
+		a.patient = true
+	}
 	t := timing.From(ctx)
 	pause := a.bookFailure(t, e)
 	if !a.mayRetry(e) {
 		return a.failure(ctx, e)
 	}
 	now := time.Now()
-	queued := a.large && e.Code == kv.CodeOverloaded
+	queued := a.patient && e.Code == kv.CodeOverloaded
 	if queued { // the node is the right one
 		a.hint, a.asked = a.asked, 0
 	}
@@ -233,14 +237,14 @@ func certain(e *kv.Error) bool {
 
 // mayRetry reports whether another attempt may succeed. An overload is returned to the
 // client, which causes it. But while a write is in doubt, the router retries to learn the
-// outcome, and so it does for a large write.
+// outcome, and so it does for a patient request.
 func (a *attempts) mayRetry(e *kv.Error) bool {
 	switch e.Code {
 	case kv.CodeNotLeader, kv.CodeNoReplica, kv.CodeWrongShard, kv.CodeUnavailable,
 		kv.CodeDraining, kv.CodeOutcomeUnknown, kv.CodeTimeout:
 		return true
 	case kv.CodeOverloaded:
-		return a.op == OpWrite && (a.doubt || a.large)
+		return a.patient || a.op == OpWrite && a.doubt
 	default:
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -33,6 +34,7 @@ func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.Shar
 	defer cancel()
 	msg := &routerpb.ForwardPropose{Shard: uint64(shard), TimeoutUs: timeLeft(ctx), Versions: p.Versions, Command: p.Data}
 	msg.Timed = r.wantsPhases(ctx)
+	msg.Sender = r.senderOf(ctx, p.After != 0)
 	if p.Format >= kv.EntryFormatTransactions {
 		msg.After = proto.Uint64(uint64(p.Pack()))
 	}
@@ -50,7 +52,7 @@ func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.Shar
 func (r *Router) forwardRead(ctx context.Context, to kv.NodeID, msg *routerpb.ForwardRead, bound time.Duration) (*kvpb.ReadResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
-	msg.TimeoutUs, msg.Timed = timeLeft(ctx), r.wantsPhases(ctx)
+	msg.TimeoutUs, msg.Timed, msg.Sender = timeLeft(ctx), r.wantsPhases(ctx), r.senderOf(ctx, false)
 	req, err := proto.Marshal(msg)
 	if err != nil {
 		return nil, kv.Errorf(kv.CodeInternal, kv.OutcomeNone, "encode a read to forward: %w", err)
@@ -98,7 +100,7 @@ func (r *Router) handleRead(_ kv.NodeID, req []byte, reply func([]byte, error)) 
 	})
 }
 
-func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time) ([]byte, error) {
+func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time) (_ []byte, err error) {
 	var msg routerpb.ForwardPropose
 	if err := proto.Unmarshal(req, &msg); err != nil {
 		return nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "forwarded command: %w", err)
@@ -108,13 +110,18 @@ func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time
 	if err := r.leadsHere(shard, kv.OutcomeNotApplied); err != nil {
 		return nil, err
 	}
+	ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
+	defer cancel()
+	ticket, err := r.admit(ctx, OpWrite, msg.Sender, admission.Cost(int(msg.Versions), int64(len(msg.Command))))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { ticket.Leave(err == nil) }()
 	if r.check != nil {
 		if err := r.check(msg.Command, msg.Versions); err != nil {
 			return nil, err
 		}
 	}
-	ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
-	defer cancel()
 	p := proposal.Unpack(kv.EntryCommand{Data: msg.Command, Versions: msg.Versions, Format: msg.Format}, kv.Version(msg.GetAfter()))
 	if msg.After != nil {
 		p.Format = max(p.Format, kv.EntryFormatTransactions)
@@ -126,7 +133,7 @@ func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time
 	return answer, err
 }
 
-func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) ([]byte, error) {
+func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (_ []byte, err error) {
 	var msg routerpb.ForwardRead
 	if err := proto.Unmarshal(req, &msg); err != nil {
 		return nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNone, "forwarded read: %w", err)
@@ -136,20 +143,22 @@ func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (
 	}
 	ctx = timeForwarded(ctx, msg.Timed, arrived)
 	shard := kv.ShardID(msg.Shard)
-	var resp *kvpb.ReadResponse
-	var err error
 	if msg.Linearizable {
-		resp, err = func() (*kvpb.ReadResponse, error) {
-			if err := r.leadsHere(shard, kv.OutcomeNone); err != nil {
-				return nil, err
-			}
-			ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
-			defer cancel()
-			return r.readHere(ctx, shard, msg.Request)
-		}()
+		if err := r.leadsHere(shard, kv.OutcomeNone); err != nil {
+			return nil, err
+		}
+	}
+	ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
+	defer cancel()
+	ticket, err := r.admit(ctx, OpRead, msg.Sender, readCost(&msg))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { ticket.Leave(err == nil) }()
+	var resp *kvpb.ReadResponse
+	if msg.Linearizable {
+		resp, err = r.readHere(ctx, shard, msg.Request)
 	} else {
-		ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
-		defer cancel()
 		resp, err = r.readStaleHere(ctx, shard, msg.Request, time.Duration(msg.MaxStalenessUs)*time.Microsecond)
 	}
 	if err != nil {

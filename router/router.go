@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -147,10 +148,12 @@ type Options struct {
 	// History returns the cluster's setting of that name. The shorter it is, the more often watches
 	// of quiet ranges advance. If nil, they advance once a minute.
 	History func() time.Duration
-	Logger  *slog.Logger // nil = none
-	Hooks   Hooks
-	Timing  Timing
-	Limits  Limits
+	// Queue is where forwarded requests wait while the node is saturated; nil: they do not.
+	Queue  *admission.Queue
+	Logger *slog.Logger // nil = none
+	Hooks  Hooks
+	Timing Timing
+	Limits Limits
 }
 
 // Router serves the keys of all shards from this node. It is safe for concurrent use.
@@ -184,6 +187,7 @@ type Router struct {
 type network struct {
 	peers     Peers
 	roundTrip func(kv.NodeID) (time.Duration, bool)
+	queue     *admission.Queue // for their requests
 }
 
 // ownReplicas gives access to this node's replicas.
@@ -199,7 +203,7 @@ func New(o Options) *Router {
 		self:        o.Self,
 		ownReplicas: ownReplicas{o.Local, o.Propose, o.Expirer},
 		shards:      o.Map,
-		network:     network{o.Peers, o.RoundTrip},
+		network:     network{o.Peers, o.RoundTrip, o.Queue},
 		now:         o.Now,
 		check:       o.Check,
 		log:         o.Logger,

@@ -116,7 +116,7 @@ func (r *Router) write(ctx context.Context, a *attempts, c *command) (*kvpb.Resu
 	if c.format == kv.EntryFormat3 && r.level() >= kv.Level4 && slices.ContainsFunc(c.txns, kv.NeedsKeyspace) {
 		c.format = kv.EntryFormat4 // it then waits only for locks on keys that it changes
 	}
-	a.large = len(c.body) > largeBytes || only(kvpb.OpKind_OP_RENEW, c.txns) || only(kvpb.OpKind_OP_REVOKE, c.txns)
+	a.patient = len(c.body) > largeBytes || c.after != 0 || only(kvpb.OpKind_OP_RENEW, c.txns) || only(kvpb.OpKind_OP_REVOKE, c.txns)
 	for redates := 0; ; {
 		d, err := r.locateCommand(c)
 		if err == error(errScattered) {

@@ -28,8 +28,8 @@ const (
 //     connection goes to net/http for good, with every byte that was not answered.
 //     So each request is judged by exactly one of the two.
 //  2. One request at a time, in order; nothing of a request is kept after it.
-//  3. A request ends Options.CloseGrace after its client has closed the connection, as with
-//     net/http; over TLS only if the client sends no close_notify, which hides the end.
+//  3. A request that has lasted for Options.CloseGrace ends when its client has closed the
+//     connection; over TLS only if the client sends no close_notify, which hides the end.
 //  4. Over TLS, HTTP/2 is net/http's from the first byte.
 type conn struct {
 	s      *Server
@@ -38,8 +38,7 @@ type conn struct {
 	secure *tls.Conn       // nc, nil if it is plain; the handshake is serve's
 	ctx    context.Context // of all requests; ends when the client is gone
 	cancel context.CancelFunc
-	watch  *time.Timer  // runs while a request does
-	gone   atomic.Int32 // how often it saw that the client has closed the connection
+	watch  *time.Timer // runs while a request does
 	state  atomic.Int32
 
 	buf        []byte
@@ -168,8 +167,7 @@ func (c *conn) respond() (ok bool) {
 			return false
 		}
 	}
-	c.gone.Store(0)
-	c.watch.Reset(watchEvery)
+	c.watch.Reset(c.s.opts.CloseGrace)
 	defer func() {
 		if v := recover(); v != nil && v != http.ErrAbortHandler {
 			panic(v) // the handler lets nothing else through
@@ -192,7 +190,7 @@ func (c *conn) checkClientGone() {
 	if c.state.Load() != stateBusy {
 		return
 	}
-	if peerGone(c.tcp) && time.Duration(c.gone.Add(1))*watchEvery > c.s.opts.CloseGrace {
+	if peerGone(c.tcp) {
 		c.cancel()
 		return
 	}
@@ -205,6 +203,9 @@ func (c *conn) handOver(rest *handoff) {
 		_ = c.nc.Close()
 		return
 	}
+	// Its requests may last for ever, so the system has to notice a client that has vanished. If that cannot
+	// be set, the connection has ended.
+	_ = c.tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true})
 	c.given = true
 	before := c.buf[c.start:c.end]
 	switch {

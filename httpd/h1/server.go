@@ -32,7 +32,7 @@ type Options struct {
 	// stream the response. Optional.
 	Also func(*http.Request) bool
 
-	// CloseGrace is how long a request goes on after its client has closed the connection.
+	// CloseGrace is how long a request goes on although its client has closed the connection.
 	// The client may have closed its sending half alone and still read the answer.
 	CloseGrace time.Duration
 

@@ -85,7 +85,7 @@ func serveAs[R any](ctx context.Context, s *Server, info gateway.Info, token str
 // admit begins the request at the gateway. The caller must call End.
 func (c *call) admit(ctx context.Context, info gateway.Info, token string) error {
 	client := clientOf(ctx)
-	c.life, info.Place, info.Started = ctx, client.place, time.Now()
+	c.life, info.Place, info.Started, info.HasTurn = ctx, client.place, time.Now(), true
 	c.s.opts.Gateway.Begin(ctx, &c.Request, info)
 	c.TokenOfCertificate(client.commonName)
 	var noToken error

@@ -59,6 +59,9 @@ type conn struct {
 
 func (c *conn) RemoteAddr() net.Addr { return &c.client }
 
+// NetConn returns the socket, by which the gateway knows the connection.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 func (c *conn) Read(p []byte) (int, error) {
 	if c.peeked != nil && c.peeked.Buffered() > 0 {
 		return c.peeked.Read(p)
@@ -114,7 +117,7 @@ func (s *Server) greet(c *conn) (_ net.Conn, onlyGRPC bool, err error) {
 	}
 	secured := tls.Server(c, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		onlyGRPC = slices.Contains(hello.SupportedProtos, "h2") && !slices.Contains(hello.SupportedProtos, "http/1.1")
-		return s.opts.TLS, nil
+		return s.opts.TLS, s.opts.Gateway.AwaitHandshake(hello)
 	}, SessionTicketsDisabled: true})
 	err = secured.Handshake()
 	if certs := secured.ConnectionState().PeerCertificates; len(certs) > 0 {

@@ -7,7 +7,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -52,26 +55,52 @@ func (s *Server) unaryHandler(method grpc.MethodHandler, q queueing) grpc.Stream
 	}
 }
 
-func (s *Server) inTurn(stream grpc.ServerStream, method grpc.MethodHandler, q queueing) (any, error) {
+func (s *Server) inTurn(stream grpc.ServerStream, method grpc.MethodHandler, q queueing) (resp any, err error) {
 	ctx := stream.Context()
 	if q == unqueued {
 		return method(s, ctx, stream.RecvMsg, nil)
 	}
 	client, arrived := clientOf(ctx), time.Now()
-	turn, err := s.opts.Gateway.AwaitTurn(ctx, client.place)
+	caller := gateway.Caller{Place: client.place, Keyspace: s.opts.Keyspace}
+	if !s.opts.Gateway.Open() {
+		caller.Token = tokenOf(ctx)
+	}
+	turn, err := s.opts.Gateway.AwaitTurn(ctx, caller)
 	if err != nil {
 		return nil, etcdError(err)
 	}
-	defer turn.End()
+	defer func() { turn.End(err == nil) }()
 	ctx = withQueued(ctx, time.Since(arrived))
 	return method(s, ctx, func(request any) error {
 		if q == queuedToBegin {
-			defer turn.End()
+			defer turn.End(false)
 		}
 		// gRPC has no other way to end a read, and a client that stalls would keep its turn.
-		defer time.AfterFunc(kv.RequestTimeoutMax, client.disconnect).Stop()
-		return stream.RecvMsg(request)
+		stalled := time.AfterFunc(kv.RequestTimeoutMax, client.disconnect)
+		err := stream.RecvMsg(request)
+		if stalled.Stop(); err != nil {
+			return err
+		}
+		if err := s.opts.Gateway.Reweigh(ctx, &turn, caller, costOf(request)); err != nil {
+			return etcdError(err)
+		}
+		return nil
 	}, nil)
+}
+
+// costOf returns the cost of a request in the admission queue.
+func costOf(request any) int {
+	switch r := request.(type) {
+	case *pb.PutRequest:
+		return admission.Cost(1, int64(len(r.Value)))
+	case *pb.TxnRequest:
+		return admission.Cost(len(r.Success), int64(proto.Size(r)))
+	case *pb.RangeRequest:
+		if len(r.RangeEnd) > 0 {
+			return admission.CostScan
+		}
+	}
+	return 1
 }
 
 // unary describes a method for which there is no generated code.

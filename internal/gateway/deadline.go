@@ -15,6 +15,7 @@ const transferTimeout = 45 * time.Second
 
 // deadline is the time that a request has.
 type deadline struct {
+	life    context.Context // ends when the client has left
 	timeout time.Duration
 	chosen  bool // by the client
 	until   time.Time
@@ -31,29 +32,41 @@ func (r *Request) Start(timeout time.Duration) {
 
 // Context returns a context with the request's deadline. Do not keep it: other methods may move the
 // deadline, and then cancel this context.
-func (r *Request) Context() context.Context { return r.ctx }
+func (d *deadline) Context() context.Context { return d.ctx }
 
 // Deadline returns the request's deadline.
-func (r *Request) Deadline() time.Time { return r.until }
+func (d *deadline) Deadline() time.Time { return d.until }
 
 // Timeout returns how long the request may take, or each step of a stream.
-func (r *Request) Timeout() time.Duration { return r.timeout }
+func (d *deadline) Timeout() time.Duration { return d.timeout }
 
-// Allow raises the request's timeout to d, unless the client has chosen one.
-func (r *Request) Allow(d time.Duration) {
-	if d > r.timeout && !r.chosen {
-		r.setDeadline(r.until.Add(d - r.timeout))
-		r.timeout = d
+// Allow raises the request's timeout to t, unless the client has chosen one.
+func (d *deadline) Allow(t time.Duration) {
+	if t > d.timeout && !d.chosen {
+		d.setDeadline(d.until.Add(t - d.timeout))
+		d.timeout = t
 	}
 }
 
 // Renew gives the next step of a stream the whole timeout.
-func (r *Request) Renew() { r.setDeadline(time.Now().Add(r.timeout)) }
+func (d *deadline) Renew() { d.setDeadline(time.Now().Add(d.timeout)) }
 
-func (r *Request) setDeadline(t time.Time) {
-	if r.cancel != nil {
-		r.cancel()
+func (d *deadline) setDeadline(t time.Time) {
+	if d.cancel != nil {
+		d.cancel()
 	}
-	r.until = t
-	r.ctx, r.cancel = context.WithDeadline(r.life, t)
+	d.until = t
+	d.ctx, d.cancel = context.WithDeadline(d.life, t)
+}
+
+// untimed runs the wait of a large body. Unless the client has chosen a timeout, the wait does not count
+// towards it. The line always advances, because the requests ahead have deadlines.
+func (d *deadline) untimed(wait func()) {
+	if !d.chosen {
+		d.Allow(transferTimeout)
+		left := time.Until(d.until)
+		d.setDeadline(time.Now().Add(BodyWaitMax))
+		defer func() { d.setDeadline(time.Now().Add(left)) }()
+	}
+	wait()
 }

@@ -11,7 +11,7 @@
 //	Request.Admit          a place among the requests in flight; the token and its rate
 //	Request.Start          the deadline
 //	Request.HoldBody       before each part of the body is read
-//	Request.Read, Txn, …   the data plane
+//	Request.Read, Txn, …   a turn in the admission queue, then the data plane
 //	Request.End            after the response: releases all that the request holds, and counts it
 //
 // # Invariants
@@ -33,9 +33,11 @@
 //	read.go, scan.go          reads of keys and of ranges
 //	watch.go                  changes, and reads that wait for one
 //	write.go, fence.go        writes, request ids, writes under a lock
-//	admission.go              connections and client addresses
+//	connections.go            connections and client addresses
 //	slots.go                  requests in flight
-//	turns.go                  requests that wait for a place
+//	queue.go                  requests that wait while the node is saturated; see package admission
+//	early.go                  the same, before a request is parsed
+//	turns.go                  requests that wait before they are read
 //	keyspace*.go              keyspaces and their leases
 //	hold.go, bytebudget.go    bytes of bodies and responses in memory
 //	pace.go, large.go         bytes per second of a client; activity.go says when they are limited

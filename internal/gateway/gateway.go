@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -14,6 +15,10 @@ type Options struct {
 	Access Access // nil: requests need no token, and may do everything
 	Limits Limits
 	Load   Load // nil: there are no hot keys and no history
+	// Queue is where requests wait while the node is saturated; nil: they do not.
+	Queue *admission.Queue
+	// KeyspaceOf returns the name of the keyspace that holds a key, or "". It must be cheap, and may be nil.
+	KeyspaceOf func(key []byte) string
 	// Level returns the cluster's level; nil: kv.Level3.
 	Level func() kv.Level
 	// Now is the clock that dates request ids and expires tokens; nil: time.Now.
@@ -38,9 +43,9 @@ type Operation struct {
 
 // Gateway holds what the requests of one node share. It is safe for concurrent use.
 type Gateway struct {
-	opts      Options
-	admission admission
-	large     largeKeys
+	opts        Options
+	connections connections
+	large       largeKeys
 
 	data, control, streams, watches, probes budget
 	sessions, waiting                       budget
@@ -63,20 +68,20 @@ func New(opts Options) *Gateway {
 	l := &opts.Limits
 	l.setDefaults()
 	return &Gateway{
-		opts:      opts,
-		admission: admission{limits: l},
-		data:      budget{max: int64(l.DataInFlight)},
-		control:   budget{max: int64(l.ControlInFlight)},
-		streams:   budget{max: int64(l.StreamsInFlight)},
-		watches:   budget{max: int64(l.WatchesInFlight)},
-		probes:    budget{max: int64(l.ProbesInFlight)},
-		sessions:  budget{max: sessionsMax},
-		waiting:   budget{max: waitingMax},
-		turns:     newTurns(l.DataInFlight),
-		bodies:    byteBudget{max: l.BodyBytesInFlight},
-		answers:   byteBudget{max: l.AnswerBytesInFlight},
-		ranges:    byteBudget{max: RangeBytesMax},
-		drain:     make(chan struct{}),
+		opts:        opts,
+		connections: connections{limits: l},
+		data:        budget{max: int64(l.DataInFlight)},
+		control:     budget{max: int64(l.ControlInFlight)},
+		streams:     budget{max: int64(l.StreamsInFlight)},
+		watches:     budget{max: int64(l.WatchesInFlight)},
+		probes:      budget{max: int64(l.ProbesInFlight)},
+		sessions:    budget{max: sessionsMax},
+		waiting:     budget{max: waitingMax},
+		turns:       newTurns(l.DataInFlight),
+		bodies:      byteBudget{max: l.BodyBytesInFlight},
+		answers:     byteBudget{max: l.AnswerBytesInFlight},
+		ranges:      byteBudget{max: RangeBytesMax},
+		drain:       make(chan struct{}),
 	}
 }
 
@@ -122,7 +127,7 @@ func (g *Gateway) Figures() Figures {
 		WaitingWrites: int(g.waitingWrites.Load()), Queued: int(g.queued.Load()) + g.waiting.used(),
 		BodyBytes: g.bodies.n.Load(), AnswerBytes: g.answers.n.Load(),
 	}
-	a := &g.admission
+	a := &g.connections
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	f.Connections, f.Reserved, f.Refused, f.Clients = a.inside, len(a.reserve), a.refused.Load(), len(a.clients)

@@ -39,6 +39,9 @@ func (r *Request) HoldBody(b Body) error {
 	if b.Have > 0 {
 		r.Allow(transferTimeout)
 	}
+	if err := r.queueBody(b); err != nil {
+		return err
+	}
 	if err := r.await(r.ctx, b.Size-max(paceFree, b.Have)); err != nil {
 		return err
 	}
@@ -76,17 +79,15 @@ func (r *Request) reserveBody(b Body) bool {
 	return true
 }
 
-// awaitBodyRoom waits for room for more bytes of the body. Unless the client has chosen a timeout, the
-// wait of a large body does not count towards it. The line always advances, because the requests that
-// hold the room have deadlines.
-func (r *Request) awaitBodyRoom(more int64, large bool) bool {
-	if large && !r.chosen {
-		r.Allow(transferTimeout)
-		left := time.Until(r.until)
-		r.setDeadline(time.Now().Add(BodyWaitMax))
-		defer func() { r.setDeadline(time.Now().Add(left)) }()
+// awaitBodyRoom waits for room for more bytes of the body.
+func (r *Request) awaitBodyRoom(more int64, large bool) (ok bool) {
+	wait := func() { ok = r.awaitRoom(r.bodyBudgets(), more, r.bodies) }
+	if large {
+		r.untimed(wait)
+	} else {
+		wait()
 	}
-	return r.awaitRoom(r.bodyBudgets(), more, r.bodies)
+	return ok
 }
 
 // awaitRoom is bytePair.await within the request's deadline.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/access"
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -64,7 +65,15 @@ func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.Rea
 	if err := r.mayRead(spans...); err != nil {
 		return nil, kv.Served{}, err
 	}
-	resp, served, err := r.g.ReadUnchecked(r.ctx, prefix, &kvpb.ReadRequest{Gets: req.Gets, Scan: req.Scan, Count: req.Count, Leases: leases}, opts)
+	w := work{key: prefix, cost: admission.Cost(len(req.Gets), 0)}
+	if req.Scan != nil || req.Count != nil {
+		w.cost = admission.CostScan
+	}
+	ctx, err := r.queue(r.ctx, w)
+	if err != nil {
+		return nil, kv.Served{}, err
+	}
+	resp, served, err := r.g.ReadUnchecked(ctx, prefix, &kvpb.ReadRequest{Gets: req.Gets, Scan: req.Scan, Count: req.Count, Leases: leases}, opts)
 	if err != nil {
 		return nil, served, err
 	}

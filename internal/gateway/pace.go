@@ -115,7 +115,7 @@ func (p *pace) owes(now time.Time) time.Duration {
 // pace returns the pace of the request's client, nil if it has none or is alone.
 func (r *Request) pace() *pace {
 	c := r.client
-	if c == nil || c.pace.rate <= 0 || r.g.admission.activity.alone(c, time.Now()) {
+	if c == nil || c.pace.rate <= 0 || r.g.connections.activity.alone(c, time.Now()) {
 		return nil
 	}
 	return &c.pace

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/access"
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -23,7 +24,11 @@ func (r *Request) get(ctx context.Context, key []byte, opts kv.ReadOptions) (kv.
 	if err := r.await(ctx, known-paceFree); err != nil {
 		return kv.Reading{}, err
 	}
-	reading, err := r.g.opts.Data.Get(ctx, key, opts)
+	var reading kv.Reading
+	ctx, err := r.queue(ctx, work{key: key, cost: admission.Cost(1, known)})
+	if err == nil {
+		reading, err = r.g.opts.Data.Get(ctx, key, opts)
+	}
 	if err != nil {
 		r.settlePace(known, 0)
 		return reading, err
@@ -96,7 +101,15 @@ func (r *Request) MultiGet(keys [][]byte, opts kv.ReadOptions) ([]kv.Reading, er
 			return nil, err
 		}
 	}
-	readings, err := r.g.opts.Data.MultiGet(r.ctx, keys, opts)
+	w := work{cost: admission.Cost(len(keys), 0)}
+	if len(keys) > 0 {
+		w.key = keys[0]
+	}
+	ctx, err := r.queue(r.ctx, w)
+	if err != nil {
+		return nil, err
+	}
+	readings, err := r.g.opts.Data.MultiGet(ctx, keys, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -118,5 +131,13 @@ func (r *Request) Cut(spans ...kv.Span) (kv.Version, error) {
 	if err := r.mayRead(spans...); err != nil {
 		return 0, err
 	}
-	return r.g.opts.Data.Cut(r.ctx, spans...)
+	w := work{cost: admission.CostScan}
+	if len(spans) > 0 {
+		w.key = spans[0].Start
+	}
+	ctx, err := r.queue(r.ctx, w)
+	if err != nil {
+		return 0, err
+	}
+	return r.g.opts.Data.Cut(ctx, spans...)
 }

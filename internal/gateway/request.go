@@ -16,7 +16,9 @@ type Info struct {
 	Op      kv.ClientOp // "" = the request is not counted as an operation on keys
 	Changes bool        // it does not only read; with NeedAdmin, it is audited
 	Patient bool        // wait for a place instead of being refused
+	HasTurn bool        // the edge has called AwaitTurn, or the request needs none
 	Place   *Place      // of its connection; nil = it has none, and only the node's limits apply
+	Early   *EarlyTurn  // may be nil
 	Started time.Time   // when it arrived
 
 	ID     string        // from timing.NewID
@@ -29,12 +31,12 @@ type Info struct {
 type Request struct {
 	g    *Gateway
 	info Info
-	life context.Context // ends when the client has left
 
 	deadline
 	slots
 	held
 	timed
+	queueing
 	who    *access.Credential // nil: not identified
 	ops    []access.Op        // scratch
 	waited bool               // see Operation
@@ -45,6 +47,9 @@ type Request struct {
 // Begin makes r a new request. ctx ends when the client has left. The edge must call End.
 func (g *Gateway) Begin(ctx context.Context, r *Request, info Info) {
 	r.g, r.info, r.life = g, info, ctx
+	if info.Early != nil {
+		r.takeOver(info.Early)
+	}
 	r.startTimeline()
 }
 
@@ -76,6 +81,10 @@ func (r *Request) End(code kv.Code, outcome kv.Outcome) Summary {
 	}
 	if r.cancel != nil {
 		r.cancel()
+	}
+	r.leaveQueue(code == "" || code == kv.CodeNotFound || code == kv.CodeConditionFailed || code == kv.CodeOverloaded)
+	if p, served := r.info.Place, code != kv.CodeOverloaded; p != nil && r.info.Class == ClassData && p.served.Load() != served {
+		p.served.Store(served)
 	}
 	r.leave()
 	r.release()

@@ -3,6 +3,7 @@ package gateway
 import (
 	"bytes"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -63,6 +64,7 @@ func (r *Request) StreamPage(req kv.ScanRequest, first bool) (kv.Page, error) {
 	}
 	req.LimitBytes = int(allowed)
 	page, err := r.scan(req, !first)
+	r.leaveQueue(err == nil)
 	r.settlePace(allowed, bytesOf(&page))
 	return page, err
 }
@@ -80,7 +82,11 @@ func (r *Request) scan(req kv.ScanRequest, late bool) (kv.Page, error) {
 	if !r.g.Open() && len(req.End) > 0 && bytes.Compare(req.Start, req.End) >= 0 {
 		return kv.Page{}, nil // allowed, as it has no keys
 	}
-	return r.g.opts.Data.Scan(r.ctx, req)
+	ctx, err := r.queue(r.ctx, work{key: req.Start, cost: admission.CostScan})
+	if err != nil {
+		return kv.Page{}, err
+	}
+	return r.g.opts.Data.Scan(ctx, req)
 }
 
 // takePage returns how many bytes a page may have, at most want, and counts them.

@@ -114,7 +114,7 @@ func (r *Request) enter() error {
 				return refuse(kv.CodeOverloaded, "too many requests in flight from this address")
 			}
 			if p.client.pace.rate > 0 {
-				r.g.admission.activity.note(p.client, r.info.Started)
+				r.g.connections.activity.note(p.client, r.info.Started)
 			}
 		}
 		r.client = p.client

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -33,24 +34,75 @@ func (g *Gateway) lineOf(p *Place) slot {
 	return slot{&g.waiting, &p.client.waiting}
 }
 
-// Turn lets an edge read and serve one request. The zero Turn is none.
-type Turn struct{ node, own turns }
+func errLineFull() error { return refuse(kv.CodeOverloaded, "too many requests wait at this node") }
 
-// AwaitTurn waits until an edge may read the next request of a connection, in the order of the calls. The
-// edge must call End. ctx ends when the client has left.
-func (g *Gateway) AwaitTurn(ctx context.Context, p *Place) (t Turn, err error) {
-	if p != nil {
-		if err := g.awaitIn(ctx, p, p.client.turns); err != nil {
-			return t, err
+// Turn lets an edge read and serve one request. The zero Turn is none.
+type Turn struct {
+	node, own turns
+	ticket    admission.Ticket
+}
+
+// Caller is what an edge knows of a request that it has not read yet.
+type Caller struct {
+	Place    *Place
+	Token    string // as the client has sent it
+	Keyspace string
+}
+
+// AwaitTurn waits until an edge may read the next request of a connection. The edge must call End, and
+// says HasTurn in the request's Info. ctx ends when the client has left.
+func (g *Gateway) AwaitTurn(ctx context.Context, c Caller) (t Turn, err error) {
+	t.ticket, err = g.awaitTicket(ctx, c, admission.Request{Sender: admission.Sender{Patient: true}, Cost: 1})
+	if p := c.Place; p != nil && err == nil {
+		if err = g.awaitIn(ctx, p, p.client.turns); err == nil {
+			t.own = p.client.turns
 		}
-		t.own = p.client.turns
 	}
-	if err := g.awaitIn(ctx, p, g.turns); err != nil {
-		t.End()
+	if err == nil {
+		err = g.awaitIn(ctx, c.Place, g.turns)
+	}
+	if err != nil {
+		t.End(false)
 		return t, err
 	}
 	t.node = g.turns
 	return t, nil
+}
+
+// Reweigh lets a request that has been read wait again, if it costs more than a small one.
+func (g *Gateway) Reweigh(ctx context.Context, t *Turn, c Caller, cost int) (err error) {
+	if cost > 1 {
+		t.ticket.Leave(false)
+		t.ticket, err = g.awaitTicket(ctx, c, admission.Request{Sender: admission.Sender{Patient: true}, Cost: cost})
+	}
+	return err
+}
+
+// awaitTicket waits in the admission queue for a caller who is not identified yet.
+func (g *Gateway) awaitTicket(ctx context.Context, c Caller, req admission.Request) (admission.Ticket, error) {
+	if ticket, ok := g.opts.Queue.TryEnter(req); ok {
+		return ticket, nil
+	}
+	line := g.lineOf(c.Place)
+	if !line.enter() {
+		return admission.Ticket{}, errLineFull()
+	}
+	defer line.leave()
+	req.Lane, req.Token, req.Keyspace, req.Address = admission.LaneOf(req.Cost), g.tokenName(c.Token), c.Keyspace, c.Place.address()
+	return g.opts.Queue.Enter(ctx, req)
+}
+
+// tokenName returns the name of a valid token, otherwise "".
+func (g *Gateway) tokenName(text string) string {
+	if g.Open() {
+		return ""
+	}
+	if table, err := g.opts.Access.Table(); err == nil {
+		if who, _ := table.Find(text, g.opts.Now().UnixMilli()); who != nil {
+			return who.Token.Name
+		}
+	}
+	return ""
 }
 
 func (g *Gateway) awaitIn(ctx context.Context, p *Place, t turns) error {
@@ -61,7 +113,7 @@ func (g *Gateway) awaitIn(ctx context.Context, p *Place, t turns) error {
 	}
 	line := g.lineOf(p)
 	if !line.enter() {
-		return refuse(kv.CodeOverloaded, "too many requests wait at this node")
+		return errLineFull()
 	}
 	defer line.leave()
 	ctx, cancel := context.WithTimeout(ctx, kv.RequestTimeoutMax)
@@ -74,8 +126,9 @@ func (g *Gateway) awaitIn(ctx context.Context, p *Place, t turns) error {
 	}
 }
 
-// End lets the next request go on. It may be called again.
-func (t *Turn) End() {
+// End lets the next request go on; served says that this one has succeeded. It may be called again.
+func (t *Turn) End(served bool) {
+	t.ticket.Leave(served)
 	for _, held := range [...]turns{t.node, t.own} {
 		if held != nil {
 			<-held

@@ -35,6 +35,11 @@ func (r *Request) watch(ctx context.Context, req kv.WatchRequest) iter.Seq2[kv.C
 			yield(kv.Changes{}, err)
 			return
 		}
+		_, err := r.queue(ctx, work{cost: 1})
+		if r.leaveQueue(false); err != nil && ctx.Err() == nil {
+			yield(kv.Changes{}, err)
+			return
+		}
 		for got, err := range r.g.opts.Data.Watch(ctx, req) {
 			if err == nil {
 				err = r.StillAllowed()
@@ -142,6 +147,7 @@ func (r *Request) awaitKey(key []byte, read Read) (reading kv.Reading, err error
 		ctx, cancel := context.WithTimeout(r.life, r.timeout)
 		defer cancel()
 		reading, err = r.get(ctx, key, read.Options)
+		r.leaveQueue(err == nil)
 		return err
 	}
 	ctx, cancel := context.WithTimeout(r.life, read.Wait)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/access"
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -77,10 +78,14 @@ func (r *Request) txn(txn *kvpb.Txn, w *Write, id *kvpb.RequestID) (written kv.W
 	if err := r.mayRun(txn); err != nil {
 		return written, err
 	}
+	ctx, err := r.queue(r.ctx, workOf(txn))
+	if err != nil {
+		return written, err
+	}
 	if w.Wait > 0 {
 		written, err = r.txnLater(txn, w, id)
 	} else {
-		written, err = r.g.opts.Data.Txn(r.ctx, txn, id)
+		written, err = r.g.opts.Data.Txn(ctx, txn, id)
 	}
 	if err == nil && len(w.Fences) > 0 {
 		err = passFences(w.Fences, written)
@@ -91,8 +96,9 @@ func (r *Request) txn(txn *kvpb.Txn, w *Write, id *kvpb.RequestID) (written kv.W
 // txnLater applies a transaction that waits for a key to be removed. A token that was revoked ends the
 // wait, as does Drain.
 func (r *Request) txnLater(txn *kvpb.Txn, w *Write, id *kvpb.RequestID) (kv.Written, error) {
-	ctx, cancel := context.WithTimeout(r.life, w.Wait+r.timeout)
+	ctx, cancel := context.WithTimeout(admission.WithSender(r.life, r.senderOf(workOf(txn))), w.Wait+r.timeout)
 	defer cancel()
+	r.leaveQueue(false)
 	return r.g.opts.Data.TxnWait(ctx, txn, id, w.Waited, w.Wait, func() error {
 		r.waited = true
 		if r.g.Draining() {
@@ -124,10 +130,14 @@ func (r *Request) Batch(txns []*kvpb.Txn, w Write) ([]kv.BatchResult, error) {
 	if err := r.mayRun(txns...); err != nil {
 		return nil, err
 	}
+	ctx, err := r.queue(r.ctx, workOf(txns...))
+	if err != nil {
+		return nil, err
+	}
 	if w.fenced() {
 		return r.applyFenced(txns, w), nil
 	}
-	return r.g.opts.Data.Batch(r.ctx, txns, r.id(&w)), nil
+	return r.g.opts.Data.Batch(ctx, txns, r.id(&w)), nil
 }
 
 // DeleteRange deletes a range, and returns how many keys it had, also with an error. It is not atomic.
@@ -136,8 +146,12 @@ func (r *Request) DeleteRange(span kv.Span, w Write) (int, error) {
 	if err := r.may(access.Op{Act: access.Write, Ranged: true, Key: span.Start, End: span.End}); err != nil {
 		return 0, err
 	}
+	ctx, err := r.queue(r.ctx, work{key: span.Start, cost: admission.CostScan})
+	if err != nil {
+		return 0, err
+	}
 	if w.fenced() {
 		return r.deleteFenced(span.Bounded(), &w)
 	}
-	return r.g.opts.Data.DeleteRange(r.ctx, span.Start, span.End, r.id(&w))
+	return r.g.opts.Data.DeleteRange(ctx, span.Start, span.End, r.id(&w))
 }

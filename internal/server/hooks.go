@@ -109,6 +109,8 @@ func snapshot(n *Node, edge *httpd.Server) metrics.Snapshot {
 		Checks:  n.Ready(ctx),
 		Cluster: n.control.Cluster(ctx),
 		Members: n.control.Nodes(ctx),
+
+		Admission: n.queue.Status(),
 	}
 	for _, h := range n.machine.State().Shards() {
 		s.Shards = append(s.Shards, kv.ShardID(h.Current.Shard))

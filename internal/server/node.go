@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/internal/diskspace"
 	"github.com/quorate-db/quorate/internal/recovery"
 	"github.com/quorate-db/quorate/internal/reread"
@@ -79,6 +80,7 @@ type Node struct {
 	host     *raftnode.Host
 	control  *placement.Control
 	router   *router.Router
+	queue    *admission.Queue
 	shards   *shards.Set
 	checks   *selfcheck.Monitor // nil in a recovery
 
@@ -105,7 +107,7 @@ func Open(ctx context.Context, config Config, world World) (*Node, error) {
 	defer disk.Insist(0)
 	world.FS = disk
 	n := &Node{
-		config: config, world: world, log: world.Logger, fatal: make(chan error, 1),
+		config: config, world: world, log: world.Logger, queue: admission.New(), fatal: make(chan error, 1),
 	}
 	if err := n.open(ctx); err != nil {
 		closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), config.Timing.ShutdownWait)
@@ -154,6 +156,7 @@ func (n *Node) open(ctx context.Context) error {
 		Logger:  n.log,
 		Hooks:   n.world.Hooks.Router,
 		Level:   n.Level,
+		Queue:   n.queue,
 
 		RoundTrip: n.relay().RoundTrip,
 		History:   n.history,
@@ -281,6 +284,7 @@ func (n *Node) Meta() *meta.Machine { return n.machine }
 // lasts; a context that has ended stops the node as fast as a crash would.
 func (n *Node) Close(ctx context.Context) error {
 	var errs []error
+	n.queue.Close()
 	if n.survey != nil {
 		n.survey.Close()
 	}

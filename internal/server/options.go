@@ -33,6 +33,7 @@ type Hooks struct {
 
 func (n *Node) hostOptions() raftnode.Options {
 	hooks := n.world.Hooks.Raft
+	hooks.Backlog = func(kv.ServerID) { n.queue.Backlog() }
 	failed := hooks.Failed
 	hooks.Failed = func(id kv.ServerID, err error, storage bool) {
 		if failed != nil {

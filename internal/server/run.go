@@ -125,7 +125,7 @@ func (p *process) listen(ctx context.Context) (net.Listener, error) {
 }
 
 func (p *process) listenHTTP(ctx context.Context) (net.Listener, error) {
-	var lc net.ListenConfig
+	lc := net.ListenConfig{KeepAlive: -1} // four system calls; package h1 makes them for connections that may last
 	l, err := lc.Listen(ctx, "tcp", p.config.HTTP.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("--http-listen: %w", err)

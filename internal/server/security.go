@@ -190,10 +190,10 @@ type admin struct {
 const watchProblemsMax = 8
 
 // problems returns what only the process knows of a node: open ports, expiring certificates, watches that
-// wait, and hot keys.
+// wait, hot keys, and overload.
 func (p *process) problems(n *Node) []kv.Problem {
 	self, name, now := n.identity.Node(), n.name(), time.Now()
 	watches := watchProblems(self, name, n.router.WatchesBlocked(), now)
 	return slices.Concat(p.config.exposure().problems(self, name), watches[:min(len(watches), watchProblemsMax)],
-		expiryProblems(self, name, p.validities(), now), *n.load.problems.Load())
+		expiryProblems(self, name, p.validities(), now), *n.load.problems.Load(), overloadProblems(self, name, n.queue.Status().Overload))
 }

@@ -40,6 +40,7 @@ type ForwardRead struct {
 	MaxStalenessUs uint64                 `protobuf:"varint,4,opt,name=max_staleness_us,json=maxStalenessUs,proto3" json:"max_staleness_us,omitempty"` // not linearizable: bound of the last contact with the leader; 0 = any
 	Request        *kvpb.ReadRequest      `protobuf:"bytes,5,opt,name=request,proto3" json:"request,omitempty"`
 	Timed          bool                   `protobuf:"varint,15,opt,name=timed,proto3" json:"timed,omitempty"` // from level 4 on
+	Sender         *Sender                `protobuf:"bytes,9,opt,name=sender,proto3" json:"sender,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -116,6 +117,13 @@ func (x *ForwardRead) GetTimed() bool {
 	return false
 }
 
+func (x *ForwardRead) GetSender() *Sender {
+	if x != nil {
+		return x.Sender
+	}
+	return nil
+}
+
 // ForwardPropose is answered with an encoded quorate.kv.Result.
 type ForwardPropose struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -126,8 +134,9 @@ type ForwardPropose struct {
 	// Present for COMMAND_LOCK, COMMAND_DECIDE and COMMAND_UNLOCK: their version is above it.
 	After *uint64 `protobuf:"fixed64,5,opt,name=after,proto3,oneof" json:"after,omitempty"`
 	// The kv.EntryFormat that the command needs, from 3 on. 0 = 2 if after is present, otherwise 1.
-	Format        uint32 `protobuf:"varint,6,opt,name=format,proto3" json:"format,omitempty"`
-	Timed         bool   `protobuf:"varint,15,opt,name=timed,proto3" json:"timed,omitempty"` // from level 4 on
+	Format        uint32  `protobuf:"varint,6,opt,name=format,proto3" json:"format,omitempty"`
+	Timed         bool    `protobuf:"varint,15,opt,name=timed,proto3" json:"timed,omitempty"` // from level 4 on
+	Sender        *Sender `protobuf:"bytes,9,opt,name=sender,proto3" json:"sender,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -211,6 +220,82 @@ func (x *ForwardPropose) GetTimed() bool {
 	return false
 }
 
+func (x *ForwardPropose) GetSender() *Sender {
+	if x != nil {
+		return x.Sender
+	}
+	return nil
+}
+
+// Sender says whose share of the receiver's capacity a request uses. It is sent from level 4 on.
+type Sender struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lane          uint32                 `protobuf:"varint,1,opt,name=lane,proto3" json:"lane,omitempty"`  // an admission.Lane
+	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // its name
+	Keyspace      string                 `protobuf:"bytes,3,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"` // of the client
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Sender) Reset() {
+	*x = Sender{}
+	mi := &file_router_routerpb_router_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Sender) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Sender) ProtoMessage() {}
+
+func (x *Sender) ProtoReflect() protoreflect.Message {
+	mi := &file_router_routerpb_router_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Sender.ProtoReflect.Descriptor instead.
+func (*Sender) Descriptor() ([]byte, []int) {
+	return file_router_routerpb_router_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Sender) GetLane() uint32 {
+	if x != nil {
+		return x.Lane
+	}
+	return 0
+}
+
+func (x *Sender) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *Sender) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *Sender) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 // ForwardTail asks a shard's leader for changes. It is answered with an encoded
 // quorate.kv.ReadResponse: at once, or when there are changes, or after the time to wait.
 type ForwardTail struct {
@@ -230,7 +315,7 @@ type ForwardTail struct {
 
 func (x *ForwardTail) Reset() {
 	*x = ForwardTail{}
-	mi := &file_router_routerpb_router_proto_msgTypes[2]
+	mi := &file_router_routerpb_router_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -242,7 +327,7 @@ func (x *ForwardTail) String() string {
 func (*ForwardTail) ProtoMessage() {}
 
 func (x *ForwardTail) ProtoReflect() protoreflect.Message {
-	mi := &file_router_routerpb_router_proto_msgTypes[2]
+	mi := &file_router_routerpb_router_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -255,7 +340,7 @@ func (x *ForwardTail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardTail.ProtoReflect.Descriptor instead.
 func (*ForwardTail) Descriptor() ([]byte, []int) {
-	return file_router_routerpb_router_proto_rawDescGZIP(), []int{2}
+	return file_router_routerpb_router_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ForwardTail) GetShard() uint64 {
@@ -305,7 +390,7 @@ type AskAttempt struct {
 
 func (x *AskAttempt) Reset() {
 	*x = AskAttempt{}
-	mi := &file_router_routerpb_router_proto_msgTypes[3]
+	mi := &file_router_routerpb_router_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -317,7 +402,7 @@ func (x *AskAttempt) String() string {
 func (*AskAttempt) ProtoMessage() {}
 
 func (x *AskAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_router_routerpb_router_proto_msgTypes[3]
+	mi := &file_router_routerpb_router_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -330,7 +415,7 @@ func (x *AskAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskAttempt.ProtoReflect.Descriptor instead.
 func (*AskAttempt) Descriptor() ([]byte, []int) {
-	return file_router_routerpb_router_proto_rawDescGZIP(), []int{3}
+	return file_router_routerpb_router_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AskAttempt) GetHi() uint64 {
@@ -356,7 +441,7 @@ type AttemptState struct {
 
 func (x *AttemptState) Reset() {
 	*x = AttemptState{}
-	mi := &file_router_routerpb_router_proto_msgTypes[4]
+	mi := &file_router_routerpb_router_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -368,7 +453,7 @@ func (x *AttemptState) String() string {
 func (*AttemptState) ProtoMessage() {}
 
 func (x *AttemptState) ProtoReflect() protoreflect.Message {
-	mi := &file_router_routerpb_router_proto_msgTypes[4]
+	mi := &file_router_routerpb_router_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -381,7 +466,7 @@ func (x *AttemptState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptState.ProtoReflect.Descriptor instead.
 func (*AttemptState) Descriptor() ([]byte, []int) {
-	return file_router_routerpb_router_proto_rawDescGZIP(), []int{4}
+	return file_router_routerpb_router_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AttemptState) GetRunning() bool {
@@ -395,7 +480,7 @@ var File_router_routerpb_router_proto protoreflect.FileDescriptor
 
 const file_router_routerpb_router_proto_rawDesc = "" +
 	"\n" +
-	"\x1crouter/routerpb/router.proto\x12\x0equorate.router\x1a\x10kv/kvpb/kv.proto\"\xd9\x01\n" +
+	"\x1crouter/routerpb/router.proto\x12\x0equorate.router\x1a\x10kv/kvpb/kv.proto\"\x89\x02\n" +
 	"\vForwardRead\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
 	"\n" +
@@ -403,7 +488,8 @@ const file_router_routerpb_router_proto_rawDesc = "" +
 	"\flinearizable\x18\x03 \x01(\bR\flinearizable\x12(\n" +
 	"\x10max_staleness_us\x18\x04 \x01(\x04R\x0emaxStalenessUs\x121\n" +
 	"\arequest\x18\x05 \x01(\v2\x17.quorate.kv.ReadRequestR\arequest\x12\x14\n" +
-	"\x05timed\x18\x0f \x01(\bR\x05timed\"\xce\x01\n" +
+	"\x05timed\x18\x0f \x01(\bR\x05timed\x12.\n" +
+	"\x06sender\x18\t \x01(\v2\x16.quorate.router.SenderR\x06sender\"\xfe\x01\n" +
 	"\x0eForwardPropose\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
 	"\n" +
@@ -412,8 +498,14 @@ const file_router_routerpb_router_proto_rawDesc = "" +
 	"\acommand\x18\x04 \x01(\fR\acommand\x12\x19\n" +
 	"\x05after\x18\x05 \x01(\x06H\x00R\x05after\x88\x01\x01\x12\x16\n" +
 	"\x06format\x18\x06 \x01(\rR\x06format\x12\x14\n" +
-	"\x05timed\x18\x0f \x01(\bR\x05timedB\b\n" +
-	"\x06_after\"\x95\x01\n" +
+	"\x05timed\x18\x0f \x01(\bR\x05timed\x12.\n" +
+	"\x06sender\x18\t \x01(\v2\x16.quorate.router.SenderR\x06senderB\b\n" +
+	"\x06_after\"h\n" +
+	"\x06Sender\x12\x12\n" +
+	"\x04lane\x18\x01 \x01(\rR\x04lane\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\x12\x1a\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\x12\x18\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\"\x95\x01\n" +
 	"\vForwardTail\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x17\n" +
 	"\await_us\x18\x02 \x01(\x04R\x06waitUs\x12$\n" +
@@ -439,24 +531,27 @@ func file_router_routerpb_router_proto_rawDescGZIP() []byte {
 	return file_router_routerpb_router_proto_rawDescData
 }
 
-var file_router_routerpb_router_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_router_routerpb_router_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_router_routerpb_router_proto_goTypes = []any{
 	(*ForwardRead)(nil),      // 0: quorate.router.ForwardRead
 	(*ForwardPropose)(nil),   // 1: quorate.router.ForwardPropose
-	(*ForwardTail)(nil),      // 2: quorate.router.ForwardTail
-	(*AskAttempt)(nil),       // 3: quorate.router.AskAttempt
-	(*AttemptState)(nil),     // 4: quorate.router.AttemptState
-	(*kvpb.ReadRequest)(nil), // 5: quorate.kv.ReadRequest
-	(*kvpb.Tail)(nil),        // 6: quorate.kv.Tail
+	(*Sender)(nil),           // 2: quorate.router.Sender
+	(*ForwardTail)(nil),      // 3: quorate.router.ForwardTail
+	(*AskAttempt)(nil),       // 4: quorate.router.AskAttempt
+	(*AttemptState)(nil),     // 5: quorate.router.AttemptState
+	(*kvpb.ReadRequest)(nil), // 6: quorate.kv.ReadRequest
+	(*kvpb.Tail)(nil),        // 7: quorate.kv.Tail
 }
 var file_router_routerpb_router_proto_depIdxs = []int32{
-	5, // 0: quorate.router.ForwardRead.request:type_name -> quorate.kv.ReadRequest
-	6, // 1: quorate.router.ForwardTail.tail:type_name -> quorate.kv.Tail
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	6, // 0: quorate.router.ForwardRead.request:type_name -> quorate.kv.ReadRequest
+	2, // 1: quorate.router.ForwardRead.sender:type_name -> quorate.router.Sender
+	2, // 2: quorate.router.ForwardPropose.sender:type_name -> quorate.router.Sender
+	7, // 3: quorate.router.ForwardTail.tail:type_name -> quorate.kv.Tail
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_router_routerpb_router_proto_init() }
@@ -471,7 +566,7 @@ func file_router_routerpb_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_router_routerpb_router_proto_rawDesc), len(file_router_routerpb_router_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -39,8 +39,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $value | printf \"%.0f\" }} requests a second"
-          description: "More requests are in flight than a node accepts. Spread clients over the nodes, or add nodes."
-          command: quorate nodes
+          description: "Clients exceed one of its limits, the rate of a token, or what it can serve."
+          command: quorate problems
+
+      - alert: QuorateSaturated
+        expr: avg_over_time(quorate_admission_overloaded[5m]) > 0.5
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} gets more requests than it can serve"
+          description: "The problem `overloaded` says what the node lacks, and who sends most. Slow that sender down, or add nodes."
+          command: quorate problems
 
       - alert: QuorateTransactionStuck
         expr: quorate_transaction_oldest_lock_seconds > 30

@@ -95,8 +95,27 @@ tests:
           - exp_labels: {severity: "warning", instance: "node2:7001"}
             exp_annotations:
               summary: "node2:7001 refuses 5 requests a second"
-              description: "More requests are in flight than a node accepts. Spread clients over the nodes, or add nodes."
-              command: "quorate nodes"
+              description: "Clients exceed one of its limits, the rate of a token, or what it can serve."
+              command: "quorate problems"
+
+  # One node has a short peak, another a lasting overload.
+  - name: QuorateSaturated
+    interval: 10s
+    input_series:
+      - {series: 'quorate_admission_overloaded{instance="node1:7001"}', values: '0x30 1x6 0x60'}
+      - {series: 'quorate_admission_overloaded{instance="node2:7001"}', values: '0x30 1x60'}
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: QuorateSaturated
+        exp_alerts: []
+      - eval_time: 11m
+        alertname: QuorateSaturated
+        exp_alerts:
+          - exp_labels: {severity: "warning", instance: "node2:7001"}
+            exp_annotations:
+              summary: "node2:7001 gets more requests than it can serve"
+              description: "The problem `overloaded` says what the node lacks, and who sends most. Slow that sender down, or add nodes."
+              command: "quorate problems"
 
   # One node sees short locks all the time, another a lock that stays until its shard has a majority.
   - name: QuorateTransactionStuck

@@ -13,7 +13,7 @@ import (
 // The requests that it is for take milliseconds.
 const reserveLife = 2 * time.Second
 
-// admission limits the connections of clients, for each address and in all.
+// connections limits the connections of clients, for each address and in all.
 //
 // Invariants:
 //
@@ -22,7 +22,7 @@ const reserveLife = 2 * time.Second
 //  2. The reserve is for the control plane and for probes: a flood of connections may
 //     not lock the operator out. Its connections serve one request, never one for keys,
 //     and a new one replaces the oldest.
-type admission struct {
+type connections struct {
 	limits *Limits
 
 	mu      sync.Mutex
@@ -39,7 +39,8 @@ type admission struct {
 // limits.
 type client struct {
 	network          netip.Prefix
-	inside, reserved int // guarded by admission.mu
+	name             string // of the network, for people
+	inside, reserved int    // guarded by connections.mu
 
 	data              budget
 	streams, watches  budget
@@ -56,6 +57,7 @@ type Place struct {
 	conn     net.Conn
 	reserved bool
 	since    time.Time
+	served   atomic.Bool // its last request for keys was not refused
 }
 
 // networkOf returns the network whose addresses count as one client.
@@ -76,16 +78,43 @@ func networkOf(addr net.Addr) netip.Prefix {
 	return network
 }
 
+func nameOf(network netip.Prefix) string {
+	switch {
+	case !network.IsValid():
+		return ""
+	case network.IsSingleIP():
+		return network.Addr().String()
+	}
+	return network.String()
+}
+
+// address returns the client's address, "" for a nil Place.
+func (p *Place) address() string {
+	if p == nil {
+		return ""
+	}
+	return p.client.name
+}
+
+// gone reports whether the client is known to have closed the connection.
+func (p *Place) gone() bool {
+	if p == nil {
+		return false
+	}
+	tcp, ok := p.conn.(*net.TCPConn)
+	return ok && closedByPeer(tcp)
+}
+
 // admit reserves a place for a connection; false if there is none.
-func (a *admission) admit(conn net.Conn) bool {
+func (a *connections) admit(conn net.Conn) bool {
 	network := networkOf(conn.RemoteAddr())
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	c := a.clients[network]
 	if c == nil {
 		c = &client{
-			network: network,
-			data:    budget{max: int64(a.limits.DataPerClient)}, streams: budget{max: int64(a.limits.StreamsPerClient)},
+			network: network, name: nameOf(network),
+			data: budget{max: int64(a.limits.DataPerClient)}, streams: budget{max: int64(a.limits.StreamsPerClient)},
 			watches: budget{max: int64(a.limits.WatchesPerClient)},
 			bodies:  byteBudget{max: a.limits.BodyBytesPerClient}, answers: byteBudget{max: a.limits.AnswerBytesPerClient},
 			sessions: budget{max: SessionsPerClientMax}, waiting: budget{max: WaitingPerClientMax}, turns: newTurns(a.limits.DataPerClient),
@@ -114,7 +143,7 @@ func (a *admission) admit(conn net.Conn) bool {
 
 // makeRoomLocked finds a place in the reserve: a free one, or that of the oldest connection. A
 // client may use a quarter of the reserve, and replaces only its own connections.
-func (a *admission) makeRoomLocked(p *Place) bool {
+func (a *connections) makeRoomLocked(p *Place) bool {
 	share := max(1, a.limits.ConnectionsReserve/4)
 	if p.client.reserved < share && len(a.reserve) < a.limits.ConnectionsReserve {
 		return true
@@ -134,7 +163,7 @@ func (a *admission) makeRoomLocked(p *Place) bool {
 }
 
 // leave removes a connection. It does nothing if the connection has no place.
-func (a *admission) leave(conn net.Conn) {
+func (a *connections) leave(conn net.Conn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if p := a.places[socketOf(conn)]; p != nil {
@@ -142,7 +171,7 @@ func (a *admission) leave(conn net.Conn) {
 	}
 }
 
-func (a *admission) removeLocked(p *Place) {
+func (a *connections) removeLocked(p *Place) {
 	delete(a.places, p.conn)
 	if p.reserved {
 		p.client.reserved--
@@ -158,7 +187,7 @@ func (a *admission) removeLocked(p *Place) {
 
 // forgetLocked forgets a client without connections once its pace allows: otherwise it
 // would reset its limit with a new connection.
-func (a *admission) forgetLocked(c *client) {
+func (a *connections) forgetLocked(c *client) {
 	owes := time.Duration(0)
 	if c.pace.rate > 0 {
 		owes = c.pace.owes(time.Now())
@@ -178,15 +207,15 @@ func (a *admission) forgetLocked(c *client) {
 
 // Admit finds a place for a connection, and reports whether there is one. If so, the edge must call
 // Leave. The gateway may close a connection of the reserve to make room for another one.
-func (g *Gateway) Admit(conn net.Conn) bool { return g.admission.admit(conn) }
+func (g *Gateway) Admit(conn net.Conn) bool { return g.connections.admit(conn) }
 
 // Leave frees the place of a connection, if it has one.
-func (g *Gateway) Leave(conn net.Conn) { g.admission.leave(conn) }
+func (g *Gateway) Leave(conn net.Conn) { g.connections.leave(conn) }
 
 // PlaceOf returns the place of a connection, nil if it has none. Like Leave, it sees through wrappers
 // with a method NetConn, such as that of TLS.
 func (g *Gateway) PlaceOf(conn net.Conn) *Place {
-	a := &g.admission
+	a := &g.connections
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.places[socketOf(conn)]

@@ -1,0 +1,23 @@
+// Package admission keeps a node from taking on more work for clients than it can finish in time.
+//
+// Go's scheduler has no priorities: a heartbeat waits behind every request that is runnable. So only a
+// limited amount of work runs at once, and the rest waits in a queue, where it costs nothing. The limit
+// follows the latency of requests and the delay of the scheduler, so no setting has to fit the machine.
+//
+// # Invariants
+//
+//  1. A request that is refused here has not begun.
+//  2. Forwarded requests have a line of their own. A client's request keeps its place while it waits for
+//     another node, so two nodes with one line each could wait for each other.
+//  3. A request stops counting after two epochs at the latest. Those that wait for a shard without a
+//     leader, or for a slow client, cannot hold up others for long.
+//  4. An idle queue has no timer and no goroutine.
+//
+// # Files
+//
+//	queue.go    entering, waiting and leaving
+//	flow.go     whose turn it is
+//	limit.go    how much runs at once
+//	sender.go   who a request is from, and what it costs
+//	status.go   figures, and who sends most
+package admission

@@ -1,0 +1,124 @@
+package admission
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	// latencyTarget is how long admitted requests may take on average while the node is saturated. More
+	// requests at once share log entries, and so cost less; but their clients must still be waiting.
+	latencyTarget = 400 * time.Millisecond
+	// delayBusy is the average delay of the scheduler from which the processors count as saturated.
+	delayBusy = 8 * time.Millisecond
+	// delayIdle is the delay below which they clearly have room.
+	delayIdle = 2 * time.Millisecond
+	// delayMax is the longest delay that is accepted. A heartbeat and its response wait for the
+	// scheduler several times, and have a second in all.
+	delayMax = 200 * time.Millisecond
+	// smoothing is the time over which the delay is averaged.
+	smoothing = 250 * time.Millisecond
+	// backlogKept is how long a backlog of writes counts after it was reported.
+	backlogKept = time.Second
+	// forgetAfter is how long a limit is kept that no request has had to wait for.
+	forgetAfter = 10 * time.Second
+
+	leastPerProcessor = 8
+	firstPerProcessor = 32
+	limitMax          = 1 << 16
+)
+
+// limiter finds the cost that may run at once.
+//
+// Slow requests alone do not lower the limit: they may wait for a distant majority, or for an election.
+// It falls if the node is saturated too, which means that goroutines wait for a processor, or writes
+// for a place in a log.
+type limiter struct {
+	limit, least, first float64
+
+	delay     time.Duration // the average
+	sampled   time.Time
+	backlogAt time.Time
+	usedAt    time.Time // when a request last had to wait
+
+	period
+}
+
+// period is what has happened since the limit was last judged.
+type period struct {
+	began    time.Time
+	peak     int // the greatest cost that ran in one line
+	waited   bool
+	finished int
+	took     time.Duration // the sum
+}
+
+func newLimiter(processors int) limiter {
+	first := float64(firstPerProcessor * processors)
+	return limiter{limit: first, first: first, least: float64(leastPerProcessor * processors)}
+}
+
+// resume begins to measure after a time without samples.
+func (l *limiter) resume(now time.Time) {
+	l.period = period{began: now}
+	l.forget(now)
+}
+
+// forget returns to the first limit: the next load may be of another kind.
+func (l *limiter) forget(now time.Time) {
+	if now.Sub(l.usedAt) > forgetAfter && float64(l.peak) < l.first {
+		l.limit = l.first
+	}
+}
+
+// finish notes a request that has succeeded. A few very slow ones must not decide the average.
+func (l *limiter) finish(took time.Duration) {
+	l.finished++
+	l.took += min(took, 4*latencyTarget)
+}
+
+func (l *limiter) backlogged(now time.Time) bool { return now.Sub(l.backlogAt) < backlogKept }
+
+func (l *limiter) saturated(now time.Time) bool { return l.delay > delayBusy || l.backlogged(now) }
+
+// sample takes a measurement of the scheduler's delay, and adjusts the limit. It reports whether the
+// limit is growing fast, so that the next sample should follow soon.
+func (l *limiter) sample(now time.Time, delay time.Duration, waiting bool) (growing bool) {
+	weight := min(1, float64(now.Sub(l.sampled))/float64(smoothing))
+	l.delay += time.Duration(weight * float64(delay-l.delay))
+	l.sampled = now
+	if l.waited = l.waited || waiting; l.waited {
+		l.usedAt = now
+	}
+	mean := l.took / time.Duration(max(l.finished, 1))
+	switch {
+	case delay > 2*delayMax:
+		l.lower(0.7)
+	case waiting && delay < delayIdle && l.delay < delayIdle && !l.backlogged(now):
+		l.limit *= 2
+		growing = true
+	case now.Sub(l.began) < mean:
+		return false // the last change has not shown its effect yet
+	case l.delay > delayMax:
+		l.lower(0.8)
+	case mean > latencyTarget && l.saturated(now):
+		l.lower(math.Sqrt(float64(latencyTarget) / float64(mean)))
+	case !l.waited:
+		l.forget(now)
+	case l.finished == 0 || mean > latencyTarget:
+		if now.Sub(l.began) < latencyTarget && l.saturated(now) {
+			return false
+		}
+		l.limit *= 1.25 // they wait for something else than this node
+	default:
+		l.limit *= min(2, math.Sqrt(float64(latencyTarget)/float64(mean+1)))
+	}
+	l.limit = min(l.limit, limitMax)
+	l.period = period{began: now}
+	return growing
+}
+
+// lower lowers the limit, starting from what really ran.
+func (l *limiter) lower(factor float64) {
+	l.limit = max(l.least, min(l.limit, float64(l.peak))*factor)
+}

@@ -1,0 +1,160 @@
+package admission
+
+import (
+	"maps"
+	"time"
+)
+
+const (
+	// overloadKept is how long a node counts as overloaded after the last sign of it.
+	overloadKept = 5 * time.Second
+	// sendersMax bounds the senders that are counted.
+	sendersMax = 1024
+)
+
+// Reason is why a request went unserved.
+type Reason int
+
+// The reasons.
+const (
+	ReasonWait Reason = iota
+	ReasonDeadline
+	ReasonLeft
+)
+
+var reasons = [...]struct{ name, detail string }{
+	ReasonWait:     {"wait", "the node has more requests than it can serve, and this one has waited too long"},
+	ReasonDeadline: {"deadline", "the node has more requests than it can serve, and cannot serve this one before its deadline"},
+	ReasonLeft:     {"left", "the client has left while the request waited for its turn"},
+}
+
+// String returns the reason's name in metrics.
+func (r Reason) String() string { return reasons[r].name }
+
+// Status is the state of a Queue.
+type Status struct {
+	Limit, Running int           // costs; the limit holds for each of the two lines
+	Waiting        int           // requests
+	Delay          time.Duration // of the scheduler, while requests run
+
+	// Since the start:
+	Waited  uint64 // requests that were admitted after a wait
+	Wait    time.Duration
+	Refused [len(reasons)]uint64
+
+	Overload *Overload // nil unless the node is overloaded
+}
+
+// Overload describes a node that has lately had more requests than it could serve.
+type Overload struct {
+	Since   time.Time
+	Refused uint64 // since then
+	// Logs is set if the node has processor time to spare, but writes wait for the shards' logs.
+	Logs bool
+	// The greatest senders, by the cost of their requests that have waited.
+	Token, Keyspace, Address Share
+}
+
+// Share is a sender's part of the load. The name is empty if the requests have none of that kind.
+type Share struct {
+	Name    string
+	Percent int
+}
+
+// tally counts the requests that have had to wait.
+type tally struct {
+	waited  uint64
+	wait    time.Duration
+	refused [len(reasons)]uint64
+
+	overload Overload
+	last     time.Time      // of the last sign of overload
+	senders  map[Sender]int // costs, halved in each epoch
+	total    int
+}
+
+func (t *tally) arrive(r Request) {
+	s := Sender{Token: r.Token, Keyspace: r.Keyspace, Address: r.Address}
+	if _, known := t.senders[s]; !known && len(t.senders) >= sendersMax/2 {
+		s.Address = "" // a flood from many addresses still shows its token
+	}
+	if t.senders == nil {
+		t.senders = map[Sender]int{}
+	}
+	const scale = 16 // so that a sender outlives a few epochs
+	if _, known := t.senders[s]; known || len(t.senders) < sendersMax {
+		t.senders[s] += scale * r.Cost
+	}
+	t.total += scale * r.Cost
+}
+
+func (t *tally) age(now time.Time) {
+	if now.Sub(t.last) > epoch && now.Sub(t.last) < overloadKept {
+		return // the senders of an overload that has ended are still reported
+	}
+	t.total /= 2
+	for s := range t.senders {
+		t.senders[s] /= 2
+	}
+	maps.DeleteFunc(t.senders, func(_ Sender, n int) bool { return n == 0 })
+}
+
+func (t *tally) admit(now time.Time, wait time.Duration) {
+	t.waited++
+	if t.wait += wait; wait > WaitMax {
+		t.overloaded(now)
+	}
+}
+
+func (t *tally) shed(now time.Time, why Reason, logs bool) {
+	t.refused[why]++
+	t.overloaded(now)
+	t.overload.Refused++
+	t.overload.Logs = logs
+}
+
+func (t *tally) overloaded(now time.Time) {
+	if now.Sub(t.last) > overloadKept {
+		t.overload = Overload{Since: now}
+	}
+	t.last = now
+}
+
+// greatest returns the greatest sender of a kind.
+func (t *tally) greatest(name func(Sender) string) (top Share) {
+	sums, most := map[string]int{}, 0
+	for s, n := range t.senders {
+		sums[name(s)] += n
+	}
+	delete(sums, "")
+	for name, n := range sums {
+		if n > most || n == most && name < top.Name {
+			most, top = n, Share{name, 100 * n / max(t.total, n)}
+		}
+	}
+	return top
+}
+
+// Status returns the queue's state.
+func (q *Queue) Status() Status {
+	now := time.Now()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	t := &q.tally
+	s := Status{Limit: int(q.limiter.limit), Waited: t.waited, Wait: t.wait, Refused: t.refused}
+	for i := range q.lines {
+		s.Running += q.lines[i].cost()
+		s.Waiting += int(q.lines[i].waiting.Load())
+	}
+	if !q.due.IsZero() {
+		s.Delay = q.limiter.delay
+	}
+	if now.Sub(t.last) <= overloadKept {
+		o := t.overload
+		o.Token = t.greatest(func(s Sender) string { return s.Token })
+		o.Keyspace = t.greatest(func(s Sender) string { return s.Keyspace })
+		o.Address = t.greatest(func(s Sender) string { return s.Address })
+		s.Overload = &o
+	}
+	return s
+}

@@ -1,0 +1,64 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/kv"
+)
+
+// Early is what an edge can tell of a small request for keys at almost no cost.
+type Early struct {
+	Caller
+	Op      kv.ClientOp
+	Key     string // the first one, if the request's head names it
+	Bytes   int64  // of the body
+	Started time.Time
+	Timeout time.Duration // 0 if the client has chosen none
+}
+
+// EarlyTurn is a turn that a request has had before Begin. The zero value is none.
+type EarlyTurn struct{ ticket admission.Ticket }
+
+// End gives up the turn, unless Begin has taken it over.
+func (t *EarlyTurn) End() { t.ticket.Leave(false) }
+
+// Crowded reports whether requests of this node's clients wait for their turn.
+func (g *Gateway) Crowded() bool { return g.opts.Queue.Crowded() }
+
+// WaitEarly lets a request wait before the edge has parsed it, if its connection is new or its last
+// request was refused. ctx ends when the client has left. The edge passes the turn to Begin, and calls End
+// in any case. A refusal counts as an operation, but does not go into the slow log: the first one on the
+// connection is there.
+func (g *Gateway) WaitEarly(ctx context.Context, e *Early) (t EarlyTurn, refusal *kv.Error) {
+	key := []byte(e.Key)
+	if p := e.Place; p == nil || p.reserved || p.served.Load() || g.large.size(key) > 0 {
+		return t, nil
+	}
+	req := admission.Request{Cost: admission.Cost(1, e.Bytes)}
+	if e.Op == kv.ClientScan || e.Op == kv.ClientQuery || e.Op == kv.ClientDeleteRange {
+		req.Cost = admission.CostScan
+	}
+	if e.Timeout > 0 {
+		req.Deadline = e.Started.Add(e.Timeout)
+	}
+	if keyspaceOf := g.opts.KeyspaceOf; keyspaceOf != nil && len(key) > 0 {
+		e.Keyspace = keyspaceOf(key)
+	}
+	ticket, err := g.awaitTicket(ctx, e.Caller, req)
+	if err == nil {
+		return EarlyTurn{ticket}, nil
+	}
+	refusal = kv.AsError(err)
+	if count := g.opts.Count; count != nil {
+		count(Operation{Op: e.Op, Code: refusal.Code, Outcome: refusal.Outcome, Duration: time.Since(e.Started)})
+	}
+	return t, refusal
+}
+
+// takeOver makes an early turn the request's own.
+func (q *queueing) takeOver(t *EarlyTurn) {
+	q.ticket, q.admitted, q.begun = t.ticket, t.ticket.Held(), t.ticket.Held()
+	*t = EarlyTurn{}
+}

@@ -1,0 +1,155 @@
+package gateway
+
+import (
+	"context"
+	"crypto/tls"
+	"time"
+
+	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
+)
+
+// checkAfter is the wait after which the gateway looks whether a request's client is still there.
+const checkAfter = 100 * time.Millisecond
+
+// queueing is the state of a request in the node's admission queue.
+type queueing struct {
+	ticket   admission.Ticket
+	admitted bool // it need not wait before its next call of the data plane
+	begun    bool // it has had a turn, and is no longer refused early
+	checked  bool // whether its client has left
+}
+
+// work describes a call of the data plane.
+type work struct {
+	key    []byte // the first one, or nil if it is not known yet
+	cost   int
+	urgent bool
+}
+
+// workOf describes transactions.
+func workOf(txns ...*kvpb.Txn) (w work) {
+	ops, renewals, bytes := 0, 0, 0
+	for _, txn := range txns {
+		for op := range kv.OpsOf(txn) {
+			if ops++; w.key == nil {
+				w.key = op.GetKey()
+			}
+			if kind := op.GetKind(); kind == kvpb.OpKind_OP_TOUCH || kind == kvpb.OpKind_OP_RENEW {
+				renewals++
+			}
+			bytes += len(op.GetValue())
+		}
+	}
+	w.cost, w.urgent = admission.Cost(ops, int64(bytes)), renewals > 0 && renewals == ops
+	return w
+}
+
+func (r *Request) senderOf(w work) admission.Sender {
+	s := admission.Sender{Lane: admission.LaneOf(w.cost), Address: r.info.Place.address()}
+	s.Patient = r.info.Patient || r.begun && !r.admitted
+	if w.urgent {
+		s.Lane = admission.LaneUrgent
+	}
+	if r.who != nil {
+		s.Token = r.who.Token.Name
+	}
+	if keyspaceOf := r.g.opts.KeyspaceOf; keyspaceOf != nil && w.key != nil {
+		s.Keyspace = keyspaceOf(w.key)
+	}
+	return s
+}
+
+// queue waits for the request's turn, unless it has had it. It returns the context for the data plane,
+// which names the sender to the node that does the work.
+func (r *Request) queue(ctx context.Context, w work) (context.Context, error) {
+	if r.g.opts.Queue == nil {
+		return ctx, nil
+	}
+	sender := r.senderOf(w)
+	if !r.admitted && !r.info.HasTurn {
+		if err := r.awaitTicket(ctx, admission.Request{Sender: sender, Cost: w.cost}); err != nil {
+			return nil, err
+		}
+	}
+	// The edge ends a request only some time after its client has closed the connection, because the client
+	// may have closed its own half alone. Such a client still reads the refusal.
+	if r.ticket.Held() && r.ticket.Waited > checkAfter && !r.checked {
+		if r.checked = true; r.info.Place.gone() {
+			return nil, r.ticket.Drop()
+		}
+	}
+	return admission.WithSender(ctx, sender), nil
+}
+
+func (r *Request) awaitTicket(ctx context.Context, req admission.Request) (err error) {
+	q := r.g.opts.Queue
+	if r.ticket, r.admitted = q.TryEnter(req); !r.admitted {
+		err = r.whileWaiting(func() (err error) {
+			r.ticket, err = q.Enter(ctx, req)
+			return err
+		})
+	}
+	r.admitted, r.begun = err == nil, err == nil || r.begun
+	return err
+}
+
+// whileWaiting counts the request among those that wait, instead of those in flight. Otherwise a flood
+// would fill the budget of its address, and other tokens from there would never reach the queue.
+func (r *Request) whileWaiting(wait func() error) error {
+	line := r.g.lineOf(r.info.Place)
+	if !line.enter() {
+		return errLineFull()
+	}
+	defer line.leave()
+	defer r.awaitAdmission()()
+	before := r.slot
+	r.slot.leave()
+	if err := wait(); err != nil || before.node == nil {
+		return err
+	}
+	if !before.enter() {
+		return refuse(kv.CodeOverloaded, "too many requests in flight at this node, or from this address")
+	}
+	r.slot = before
+	return nil
+}
+
+// queueBody lets a large body wait for its turn before it is read.
+func (r *Request) queueBody(b Body) (err error) {
+	size := b.Size
+	if b.Declared {
+		size = b.Whole
+	}
+	if r.g.opts.Queue == nil || r.admitted || r.info.HasTurn || r.info.Class != ClassData || size <= BodyBytesFirst {
+		return nil
+	}
+	w := work{key: r.key, cost: admission.Cost(1, size)}
+	r.untimed(func() { err = r.awaitTicket(r.ctx, admission.Request{Sender: r.senderOf(w), Cost: w.cost}) })
+	return err
+}
+
+// leaveQueue gives up the request's turn, before it waits for a change or for its client. It needs
+// another one for its next call of the data plane.
+func (q *queueing) leaveQueue(timed bool) {
+	q.ticket.Leave(timed)
+	q.admitted = false
+}
+
+// AwaitHandshake lets a TLS handshake wait for its turn, which lasts until the handshake ends. It is
+// meant for tls.Config.GetConfigForClient.
+func (g *Gateway) AwaitHandshake(hello *tls.ClientHelloInfo) error {
+	p := g.PlaceOf(hello.Conn)
+	ticket, err := g.opts.Queue.Enter(hello.Context(), admission.Request{
+		Sender: admission.Sender{Lane: admission.LaneHandshake, Address: p.address()}, Cost: admission.CostHandshake,
+	})
+	switch {
+	case err != nil:
+		return err
+	case ticket.Waited > checkAfter && p.gone():
+		return ticket.Drop()
+	}
+	context.AfterFunc(hello.Context(), func() { ticket.Leave(true) })
+	return nil
+}

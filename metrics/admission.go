@@ -1,0 +1,35 @@
+package metrics
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate-db/quorate/internal/admission"
+)
+
+func admissionReadings() []reading[Snapshot] {
+	readings := []reading[Snapshot]{
+		gaugeOf("quorate_admission_limit", "Work that may run at once, counted in small requests. The node adjusts it to its load.",
+			func(s *Snapshot) float64 { return float64(s.Admission.Limit) }),
+		gaugeOf("quorate_admission_running", "Work that runs, counted in small requests.",
+			func(s *Snapshot) float64 { return float64(s.Admission.Running) }),
+		gaugeOf("quorate_admission_waiting", "Requests that wait for their turn.",
+			func(s *Snapshot) float64 { return float64(s.Admission.Waiting) }),
+		gaugeOf("quorate_admission_scheduler_delay_seconds", "Recent average time that work waits for a processor; 0 while few requests run.",
+			func(s *Snapshot) float64 { return s.Admission.Delay.Seconds() }),
+		gaugeOf("quorate_admission_overloaded", "1 while the node has more requests than it can serve.",
+			func(s *Snapshot) float64 { return asNumber(s.Admission.Overload != nil) }),
+		counterOf("quorate_admission_waited_total", "Requests that were admitted after a wait.",
+			func(s *Snapshot) float64 { return float64(s.Admission.Waited) }),
+		counterOf("quorate_admission_wait_seconds_total", "Time that those requests waited.",
+			func(s *Snapshot) float64 { return s.Admission.Wait.Seconds() }),
+	}
+	const refused = "quorate_admission_refused_total"
+	for _, why := range []admission.Reason{admission.ReasonWait, admission.ReasonDeadline, admission.ReasonLeft} {
+		desc := prometheus.NewDesc(refused,
+			"Requests that left the queue unserved: after too long a wait, because of their deadline, or because their client had left.",
+			nil, prometheus.Labels{"reason": why.String()})
+		readings = append(readings, reading[Snapshot]{refused, desc, prometheus.CounterValue,
+			func(s *Snapshot) float64 { return float64(s.Admission.Refused[why]) }})
+	}
+	return readings
+}

@@ -1,0 +1,46 @@
+package router
+
+import (
+	"context"
+
+	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/internal/timing"
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/router/routerpb"
+)
+
+// senderOf returns the sender of a request that is forwarded, nil before kv.Level4. Work that has no
+// client is urgent, like a step of a transaction that holds locks.
+func (r *Router) senderOf(ctx context.Context, holdsLocks bool) *routerpb.Sender {
+	if r.level() < kv.Level4 {
+		return nil
+	}
+	s, ofClient := admission.SenderOf(ctx)
+	if !ofClient || holdsLocks {
+		s.Lane = admission.LaneUrgent
+	}
+	return &routerpb.Sender{Lane: uint32(s.Lane), Token: s.Token, Keyspace: s.Keyspace, Address: s.Address}
+}
+
+// admit waits for the turn of a forwarded request. Requests without a sender share one flow.
+func (r *Router) admit(ctx context.Context, op Op, s *routerpb.Sender, cost int) (admission.Ticket, error) {
+	ticket, err := r.queue.Enter(ctx, admission.Request{
+		Sender: admission.Sender{Lane: admission.Lane(s.GetLane()), Token: s.GetToken(), Keyspace: s.GetKeyspace(), Address: s.GetAddress()},
+		Cost:   cost, Forwarded: true,
+	})
+	if ticket.Waited > 0 {
+		timing.From(ctx).Lap(timing.Admission)
+	}
+	if h := r.hooks.Shed; h != nil && err != nil {
+		h(op)
+	}
+	return ticket, err
+}
+
+// readCost returns the cost of a forwarded read.
+func readCost(msg *routerpb.ForwardRead) int {
+	if msg.Request.Scan != nil || msg.Request.Count != nil {
+		return admission.CostScan
+	}
+	return admission.Cost(len(msg.Request.Gets), 0)
+}
