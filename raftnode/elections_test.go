@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"io"
 	"log/slog"
 	"maps"
 	"slices"
@@ -124,5 +125,30 @@ func TestPreferredLeadersWinAtFounding(t *testing.T) {
 		if byNode, _, _ := c.leaders(); byNode[3] < shards/5 {
 			t.Errorf("leaders by node: %v", byNode)
 		}
+	})
+}
+
+// Candidates that wait for their turn begin no new rounds, and all are elected once they can be.
+func TestWaitingCandidatesRest(t *testing.T) {
+	const shards = 6 * electionsMax
+	var rounds atomic.Int64
+	count := &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.MessageKey && a.Value.String() == "entering candidate state" {
+			rounds.Add(1)
+		}
+		return a
+	}}
+	bubbleWith(t, 3, Durable, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(io.Discard, count)) }, func(c *testCluster) {
+		c.addShards(shards-1, func(kv.ShardID) kv.NodeID { return 1 }, 1)
+		pause(5 * time.Second)
+		rounds.Store(0)
+		const seconds = 10
+		pause(seconds * time.Second)
+		// A turn is followed by at most two rounds before the timer is parked again.
+		if n := rounds.Load(); n == 0 || n > 3*electionsMax*seconds {
+			t.Errorf("%d rounds in %d s", n, seconds)
+		}
+		c.addShards(shards-1, func(kv.ShardID) kv.NodeID { return 1 }, 2, 3)
+		c.awaitLeaders(shards)
 	})
 }

@@ -34,7 +34,7 @@ func (h *Host) checkParked() {
 	timeout, now := h.opts.Timing.Heartbeat, time.Now()
 	expired := func(inst *adapter.Instance, now time.Time) bool {
 		at, parked := inst.LastContact()
-		return parked && now.Sub(at) >= timeout
+		return parked && now.Sub(at) >= timeout && inst.Role() == kv.RoleFollower
 	}
 	for _, r := range h.sorted() {
 		if inst := r.inst.Load(); inst != nil && expired(inst, now) && !r.unparking.Swap(true) {

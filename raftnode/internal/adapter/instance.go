@@ -54,8 +54,8 @@ func Start(o Options) (*Instance, error) {
 	started.RegisterObserver(raft.NewObserver(nil, false, func(seen *raft.Observation) bool {
 		switch seen.Data.(type) {
 		case raft.RaftState, raft.LeaderObservation:
-			if seen.Data == raft.Candidate {
-				i.Unpark() // on the main loop, before it reads the election timeout
+			if seen.Data == raft.Candidate || seen.Data == raft.Leader {
+				i.Unpark() // on the main loop, before it reads its timeouts
 			}
 			o.Replica.RoleChanged()
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/quorate-db/quorate/raftnode/internal/wire"
 )
 
-// parkedTimeout replaces the library's timeouts in a follower whose timer is parked.
+// parkedTimeout replaces the library's timeouts in an instance whose timer is parked.
 const parkedTimeout = 24 * time.Hour
 
 // followerTimer is the follower's side of a sleeping link (R19). The first beat parks the library's timer,
@@ -43,6 +43,15 @@ func (i *Instance) Yield(until time.Time) {
 	defer i.timer.mu.Unlock()
 	if i.raft.State() == raft.Follower {
 		i.timer.yieldTo = until
+		i.parkLocked()
+	}
+}
+
+// parkCandidate makes a candidate's next round its last until Unpark.
+func (i *Instance) parkCandidate() {
+	i.timer.mu.Lock()
+	defer i.timer.mu.Unlock()
+	if i.raft.State() == raft.Candidate {
 		i.parkLocked()
 	}
 }

@@ -238,22 +238,29 @@ func (t *transport) ask(m peer.Method, id raft.ServerID, b wire.Ballot) (term ui
 	return wire.DecodeVote(data)
 }
 
-// awaitTurn reports whether a candidate may ask for votes (R20). The library begins another round within
-// twice its election timeout, and the replica keeps its place in the queue.
+// awaitTurn reports whether a candidate may ask for votes (R20). Its timer is parked while it waits, or
+// thousands of candidates would begin a new round each second.
 func (t *transport) awaitTurn() bool {
 	inst := t.owner.Load()
 	if inst == nil || inst.Role() != kv.RoleCandidate {
 		return false
 	}
-	round := time.NewTimer(2 * t.Election)
-	defer round.Stop()
+	turn := t.Replica.ElectionTurn()
 	select {
-	case <-t.Replica.ElectionTurn():
-		return inst.Role() == kv.RoleCandidate
-	case <-round.C:
-	case <-t.stop:
+	case <-turn:
+	default:
+		inst.parkCandidate()
 	}
-	return false
+	select {
+	case <-turn:
+	case <-t.stop:
+		return false
+	}
+	if inst.Role() != kv.RoleCandidate {
+		return false
+	}
+	inst.Unpark() // the library starts the round's timer again
+	return true
 }
 
 // TimeoutNow asks a follower to start an election.
