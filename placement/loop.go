@@ -42,13 +42,14 @@ type loop struct {
 	log      *slog.Logger
 	finished chan struct{} // one slot: a step ended
 
-	mu      sync.Mutex
-	running map[plan.Key]plan.Step
-	retry   map[plan.Key]attempt
-	moving  map[kv.ShardID]handover
-	seen    map[plan.ChangeKey]time.Time // see Underway
-	latest  time.Time                    // by which something is dated
-	wg      sync.WaitGroup
+	mu            sync.Mutex
+	running       map[plan.Key]plan.Step
+	retry         map[plan.Key]attempt
+	transferLines transferLines
+	moving        map[kv.ShardID]handover
+	seen          map[plan.ChangeKey]time.Time // see Underway
+	latest        time.Time                    // by which something is dated
+	wg            sync.WaitGroup
 }
 
 // attempt is when a failed step may be tried again.
@@ -248,13 +249,42 @@ func (l *loop) ended(step plan.Step, err error, cutOff bool) {
 		next.notBefore = now.Add(next.delay)
 		l.retry[key] = next
 		if last.reason != next.reason {
-			l.log.Warn("a step failed and will be tried again", "step", step.String(), "err", err)
+			l.logStepLocked(slog.LevelWarn, "a step failed and will be tried again", step, "err", err)
 		}
 		return
 	}
 	if step.Kind != plan.StepEvents {
-		l.log.Info("step done", "step", step.String())
+		l.logStepLocked(slog.LevelInfo, "step done", step)
 	}
+}
+
+// After a node has failed or returned, thousands of leaders may move. Of each transferLinesEvery, only the
+// first transferLinesMax transfers are logged above the debug level.
+const (
+	transferLinesMax   = 10
+	transferLinesEvery = 10 * time.Second
+)
+
+// transferLines counts the transfers since a time.
+type transferLines struct {
+	since time.Time
+	count int
+}
+
+func (l *loop) logStepLocked(level slog.Level, msg string, step plan.Step, args ...any) {
+	args = append([]any{"step", step.String()}, args...)
+	if t := &l.transferLines; step.Kind == plan.StepTransfer {
+		if l.latest.Sub(t.since) >= transferLinesEvery {
+			if t.count > transferLinesMax {
+				args = append(args, "suppressed", t.count-transferLinesMax)
+			}
+			*t = transferLines{since: l.latest}
+		}
+		if t.count++; t.count > transferLinesMax {
+			level = slog.LevelDebug
+		}
+	}
+	l.log.Log(context.Background(), level, msg, args...)
 }
 
 // propose proposes a command to the meta shard and returns its answer. A refusal by the state

@@ -21,7 +21,7 @@ type elections struct {
 
 	mu      sync.Mutex
 	running int
-	urgent  list.List // of *turn, oldest first: shards for which requests wait
+	urgent  list.List // of *turn, oldest first: shards with waiting requests, and transfers of leadership
 	others  list.List
 }
 

@@ -221,10 +221,6 @@ func (h *Host) launch(r *Replica) error {
 	h.doubtLateLocked(r, empty)
 	h.mu.Unlock()
 	go r.supervise()
-	for range entriesInFlight {
-		r.wg.Add(1)
-		go r.proposer.lane()
-	}
 	return nil
 }
 

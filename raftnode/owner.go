@@ -31,8 +31,13 @@ func (o owner) MayCampaign(term uint64, preVote bool) error {
 	return o.r.refusal(o.r.standing.get().MayCampaignIn(term))
 }
 
-func (o owner) ElectionTurn() <-chan struct{} {
-	return o.r.host.shared.elections.join(&o.r.turn, o.r.id.Shard)
+func (o owner) ElectionTurn(urgent bool) <-chan struct{} {
+	e := &o.r.host.shared.elections
+	begun := e.join(&o.r.turn, o.r.id.Shard)
+	if urgent {
+		e.hurry(&o.r.turn)
+	}
+	return begun
 }
 
 func (o owner) RoleChanged() {

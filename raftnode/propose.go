@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +23,7 @@ const entryOverheadMax = 256
 type proposer struct {
 	r        *Replica
 	queue    queue
+	started  sync.Once     // the lanes, at the first proposal: most replicas of a large node never get one
 	turn     chan struct{} // held by the lane that gathers and stamps
 	versions versions      // owned by the holder of turn
 	widened  bool          // see followDistance; owned by the holder of turn
@@ -71,6 +73,7 @@ func (r *Replica) propose(ctx context.Context, p *proposal) ([]byte, error) {
 		wait := r.proposer.load.begin(t, ready)
 		defer wait.end()
 	}
+	r.proposer.started.Do(r.proposer.startLanes)
 	p.answer = make(chan proposed, 1)
 	if !r.proposer.queue.push(p) {
 		if hook := r.host.opts.Hooks.Refused; hook != nil {
@@ -114,6 +117,18 @@ func (w *proposer) leave(ctx context.Context, p *proposal) ([]byte, error) {
 		if p.state.CompareAndSwap(proposalTaken, proposalLeft) {
 			return nil, withShard(r.id, kv.Errorf(kv.CodeOutcomeUnknown, kv.OutcomeUnknown, "replica %s: proposed, but not answered in time", r.id))
 		}
+	}
+}
+
+func (w *proposer) startLanes() {
+	w.r.mu.Lock()
+	defer w.r.mu.Unlock()
+	if w.r.closing {
+		return
+	}
+	for range entriesInFlight {
+		w.r.wg.Add(1)
+		go w.lane()
 	}
 }
 

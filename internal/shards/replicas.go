@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -19,6 +20,7 @@ import (
 type controlReplicas struct {
 	host  *raftnode.Host
 	logs  *raftnode.NodeLogs
+	known *descriptors
 	loads *load.Meter
 	shard func(key []byte) (*kvpb.ShardDescriptor, bool) // the one that owns a key
 }
@@ -42,14 +44,15 @@ func (c controlReplicas) Create(ctx context.Context, spec placement.ReplicaSpec)
 }
 
 func (c controlReplicas) States() []placement.ReplicaState {
-	var out []placement.ReplicaState
-	for _, r := range c.host.Replicas() {
+	replicas := c.host.Replicas()
+	out := make([]placement.ReplicaState, 0, len(replicas))
+	for _, r := range replicas {
 		s := placement.ReplicaState{Status: r.Status(), AppliedMs: r.Machine().Applied().NowMs}
 		// A newer configuration may not be committed, and be lost.
 		s.Status.Members, s.ConfigIndex, _ = r.AppliedMembers()
 		if m, ok := r.Machine().(Machine); ok {
 			stats := m.Stats()
-			s.Descriptor, s.Bytes, s.Keys = m.Descriptor(), stats.Bytes, stats.Keys
+			s.Descriptor, s.Bytes, s.Keys = c.known.of(r.ID(), m, len(replicas)), stats.Bytes, stats.Keys
 			s.Reads, s.Writes = c.loads.Served(m.Shard())
 			s.FrozenIndex, s.FrozenInto = m.Frozen()
 			if s.Status.Problem == nil && s.Status.LeaderReady {
@@ -63,6 +66,32 @@ func (c controlReplicas) States() []placement.ReplicaState {
 		out = append(out, s)
 	}
 	return out
+}
+
+// descriptors saves copying the descriptor of each idle replica for each report.
+type descriptors struct {
+	mu  sync.Mutex
+	all map[kv.ServerID]descriptorAt
+}
+
+type descriptorAt struct {
+	applied uint64
+	shared  *kvpb.ShardDescriptor
+}
+
+// of returns a replica's descriptor, which must not be changed. replicas is their number on the node.
+func (d *descriptors) of(id kv.ServerID, m Machine, replicas int) *kvpb.ShardDescriptor {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.all == nil || len(d.all) > 2*replicas { // most have left the node
+		d.all = map[kv.ServerID]descriptorAt{}
+	}
+	known, applied := d.all[id], m.Applied().Index
+	if known.shared == nil || known.applied != applied {
+		known = descriptorAt{applied, m.Descriptor()}
+		d.all[id] = known
+	}
+	return known.shared
 }
 
 func (c controlReplicas) Transfer(ctx context.Context, shard kv.ShardID, to kv.NodeID) error {

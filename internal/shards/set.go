@@ -112,7 +112,7 @@ func (s *Set) Local(admit func(r *raftnode.Replica, command []byte) error) Local
 
 // Replicas returns the replicas as the control plane sees them.
 func (s *Set) Replicas() placement.Replicas {
-	return controlReplicas{host: s.host, logs: s.logs, loads: s.loads, shard: s.shapes.shards.Lookup}
+	return controlReplicas{host: s.host, known: &descriptors{}, logs: s.logs, loads: s.loads, shard: s.shapes.shards.Lookup}
 }
 
 // Actions returns the operations on shards that the control plane runs through this node.

@@ -18,7 +18,8 @@ import (
 const (
 	sweepEvery   = time.Second
 	sweepTimeout = 5 * time.Second
-	// An idle shard is skipped for one round for each replicasPerSkip replicas of the node, up to skipsMax.
+	// An idle shard without a keyspace is skipped for one round for each replicasPerSkip replicas of the
+	// node, up to skipsMax.
 	replicasPerSkip = 256
 	skipsMax        = 4
 	// sweepsAtOnce bounds the commands that are under way. Shards take turns, so a large backlog does
@@ -89,14 +90,14 @@ func (s *sweeper) run(ctx context.Context) {
 				times = &pastTimes{}
 			}
 			past[r.ID()] = times
+			if k, _ := m.Keyspace(); k == nil && times.rests(m.Applied().Index, len(replicas)) {
+				continue
+			}
 			since := times.note(time.Now(), r.Machine().Applied().NowMs)
 			if !r.Status().LeaderReady {
 				continue
 			}
 			s.startRevoking(ctx, r, m, &times.grace)
-			if times.rests(m.Applied().Index, len(replicas)) {
-				continue
-			}
 			if _, already := sweeping.LoadOrStore(r.ID(), true); !already {
 				s.wg.Go(func() {
 					defer sweeping.Delete(r.ID())

@@ -35,7 +35,8 @@ type Replica interface {
 	// MayCampaign returns an error if the replica must not ask for votes in a term, or for pre-votes.
 	MayCampaign(term uint64, preVote bool) error
 	// ElectionTurn returns a channel that is closed when a candidate may ask for votes (R20), or need not.
-	ElectionTurn() <-chan struct{}
+	// urgent is set if the candidate stands although a leader was in office.
+	ElectionTurn(urgent bool) <-chan struct{}
 	// RoleChanged is called when the role or the known leader has changed.
 	RoleChanged()
 	// Replaced is called when a peer responds that another shard has replaced this one.

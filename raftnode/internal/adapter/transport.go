@@ -228,7 +228,7 @@ func (t *transport) ask(m peer.Method, id raft.ServerID, b wire.Ballot) (term ui
 	if err = errors.Join(err, t.Replica.MayCampaign(b.Term, m == peer.MethodPreVote)); err != nil {
 		return 0, false, err
 	}
-	if !t.awaitTurn() {
+	if !t.awaitTurn(b.Transfer) {
 		return b.Term, false, nil // this round has ended
 	}
 	data, err := t.call(m, e.To, wire.EncodeBallot(e, b), t.Election)
@@ -240,12 +240,12 @@ func (t *transport) ask(m peer.Method, id raft.ServerID, b wire.Ballot) (term ui
 
 // awaitTurn reports whether a candidate may ask for votes (R20). Its timer is parked while it waits, or
 // thousands of candidates would begin a new round each second.
-func (t *transport) awaitTurn() bool {
+func (t *transport) awaitTurn(urgent bool) bool {
 	inst := t.owner.Load()
 	if inst == nil || inst.Role() != kv.RoleCandidate {
 		return false
 	}
-	turn := t.Replica.ElectionTurn()
+	turn := t.Replica.ElectionTurn(urgent)
 	select {
 	case <-turn:
 	default:
