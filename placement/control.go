@@ -58,7 +58,8 @@ func New(o Options) (*Control, error) {
 	}
 	l := &loop{
 		machine: o.Machine, meta: o.Meta, replicas: o.Replicas, peers: o.Peers, self: a.self, tracker: tracker,
-		actions: o.Actions, nudge: a.reportNow, events: events, hooks: o.Hooks, now: o.Now, log: o.Logger, finished: make(chan struct{}, 1),
+		actions: o.Actions, nudge: a.reportNow, events: events, hooks: o.Hooks, now: o.Now, finished: make(chan struct{}, 1),
+		log:     stepLogger{Logger: o.Logger},
 		running: map[plan.Key]plan.Step{}, retry: map[plan.Key]attempt{}, moving: map[kv.ShardID]handover{},
 	}
 	c := &Control{

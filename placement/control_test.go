@@ -394,7 +394,7 @@ func TestTransfersRest(t *testing.T) {
 
 // A step that fails or gets no answer is retried with growing pauses.
 func TestFailedStepsWaitLonger(t *testing.T) {
-	l := &loop{running: map[plan.Key]plan.Step{}, retry: map[plan.Key]attempt{}, log: slog.New(&logSink{})}
+	l := &loop{running: map[plan.Key]plan.Step{}, retry: map[plan.Key]attempt{}, log: stepLogger{Logger: slog.New(&logSink{})}}
 	now := time.UnixMilli(1e12)
 	l.now = func() time.Time { return now }
 	step := plan.Step{Kind: plan.StepCreateShards}
@@ -418,7 +418,7 @@ func TestFailedStepsWaitLonger(t *testing.T) {
 func TestStepsAfterAClockWasSetBack(t *testing.T) {
 	now := time.UnixMilli(1 << 40).Round(0)
 	l := &loop{
-		running: map[plan.Key]plan.Step{}, retry: map[plan.Key]attempt{}, log: slog.New(&logSink{}),
+		running: map[plan.Key]plan.Step{}, retry: map[plan.Key]attempt{}, log: stepLogger{Logger: slog.New(&logSink{})},
 		now: func() time.Time { return now }, tracker: newTracker(Hooks{}),
 	}
 	l.handleClockStep(now)

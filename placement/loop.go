@@ -39,17 +39,16 @@ type loop struct {
 	tracker  *tracker
 	hooks    Hooks
 	now      func() time.Time
-	log      *slog.Logger
+	log      stepLogger
 	finished chan struct{} // one slot: a step ended
 
-	mu            sync.Mutex
-	running       map[plan.Key]plan.Step
-	retry         map[plan.Key]attempt
-	transferLines transferLines
-	moving        map[kv.ShardID]handover
-	seen          map[plan.ChangeKey]time.Time // see Underway
-	latest        time.Time                    // by which something is dated
-	wg            sync.WaitGroup
+	mu      sync.Mutex
+	running map[plan.Key]plan.Step
+	retry   map[plan.Key]attempt
+	moving  map[kv.ShardID]handover
+	seen    map[plan.ChangeKey]time.Time // see Underway
+	latest  time.Time                    // by which something is dated
+	wg      sync.WaitGroup
 }
 
 // attempt is when a failed step may be tried again.
@@ -265,20 +264,21 @@ const (
 	transferLinesEvery = 10 * time.Second
 )
 
-// transferLines counts the transfers since a time.
-type transferLines struct {
+// stepLogger is a logger that counts the transfers since a time. loop.mu guards the count.
+type stepLogger struct {
+	*slog.Logger
 	since time.Time
 	count int
 }
 
 func (l *loop) logStepLocked(level slog.Level, msg string, step plan.Step, args ...any) {
 	args = append([]any{"step", step.String()}, args...)
-	if t := &l.transferLines; step.Kind == plan.StepTransfer {
+	if t := &l.log; step.Kind == plan.StepTransfer {
 		if l.latest.Sub(t.since) >= transferLinesEvery {
 			if t.count > transferLinesMax {
 				args = append(args, "suppressed", t.count-transferLinesMax)
 			}
-			*t = transferLines{since: l.latest}
+			t.since, t.count = l.latest, 0
 		}
 		if t.count++; t.count > transferLinesMax {
 			level = slog.LevelDebug

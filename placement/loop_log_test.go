@@ -11,7 +11,7 @@ import (
 
 func TestManyTransfersAreFewLines(t *testing.T) {
 	var out strings.Builder
-	l := &loop{log: slog.New(slog.NewTextHandler(&out, nil)), latest: time.Unix(1000, 0)}
+	l := &loop{log: stepLogger{Logger: slog.New(slog.NewTextHandler(&out, nil))}, latest: time.Unix(1000, 0)}
 	for range 100 {
 		l.logStepLocked(slog.LevelInfo, "step done", plan.Step{Kind: plan.StepTransfer})
 	}

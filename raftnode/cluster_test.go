@@ -105,9 +105,9 @@ func (c *testCluster) up(id kv.NodeID) {
 			}
 			return newTestMachine(n.disks[r.ID.Shard]), nil
 		},
-		MaySleep: func() bool { return true },
-		Now:      func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
+		Now: func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
 	}
+	opts.Scale.MaySleep = func() bool { return true }
 	if os.Getenv("RAFTNODE_TEST_LOG") != "" {
 		opts.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}

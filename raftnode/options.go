@@ -46,9 +46,6 @@ type Options struct {
 	// Vouched reports whether replicas may exchange messages with those of another node (R18). It must be
 	// cheap. If it is nil, they may.
 	Vouched func(kv.NodeID) bool
-	// MaySleep reports whether idle shards may sleep (R19), which all nodes must know. It must be cheap. If it
-	// is nil, they do not.
-	MaySleep func() bool
 	// Now is the wall clock; nil is time.Now.
 	Now    func() time.Time
 	Timing Timing
@@ -63,8 +60,13 @@ type Options struct {
 	Room func() error
 	// Reserve, if not nil, takes some entries although Room returns an error.
 	Reserve Reserve
-	// Resume lets interrupted transfers of a state continue. Without it they begin again.
-	Resume staging.Resume
+	// Scale has what a node needs for many shards, and for large ones. Its zero value works.
+	Scale struct {
+		// MaySleep reports whether idle shards may sleep (R19), which all nodes must know. It must be cheap.
+		MaySleep func() bool
+		// Resume lets interrupted transfers of a state continue. Without it they begin again.
+		Resume staging.Resume
+	}
 	Logger *slog.Logger
 	Hooks  Hooks
 }

@@ -108,7 +108,7 @@ func TestIdleShardsSleep(t *testing.T) {
 // Nodes of an earlier release know no beats.
 func TestShardsStayAwakeUntilAllowed(t *testing.T) {
 	var allowed atomic.Bool
-	bubbleWith(t, 3, Durable, func(o *Options) { o.MaySleep = allowed.Load }, func(c *testCluster) {
+	bubbleWith(t, 3, Durable, func(o *Options) { o.Scale.MaySleep = allowed.Load }, func(c *testCluster) {
 		c.leader()
 		tr := watchTraffic(c)
 		if appends, beats := tr.during(10 * time.Second); appends == 0 || beats > 0 {

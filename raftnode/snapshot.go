@@ -42,7 +42,7 @@ func (s *snapshots) Flushed() kv.Applied {
 // OpenImage returns the state for a follower.
 func (s *snapshots) OpenImage() (kv.Applied, io.ReadCloser, error) {
 	open := s.openCurrent
-	if large := s.r.host.opts.Resume.Large; large != nil && s.r.record.Kind == Durable && large(s.r.id.Shard) {
+	if large := s.r.host.opts.Scale.Resume.Large; large != nil && s.r.record.Kind == Durable && large(s.r.id.Shard) {
 		open = s.openLarge
 	}
 	stream, err := open()

@@ -144,7 +144,7 @@ func (s *stage) refuse(term uint64) error {
 
 // checkpoint returns how far the last transfer got, or the zero value.
 func (r *Replica) checkpoint() (c staging.Checkpoint) {
-	if load := r.host.opts.Resume.Checkpoint; load != nil && r.record.Kind == Durable {
+	if load := r.host.opts.Scale.Resume.Checkpoint; load != nil && r.record.Kind == Durable {
 		c, _ = load(r.id.Shard)
 	}
 	return c

@@ -113,7 +113,7 @@ func (r *Replica) handleKeepImage(_ wire.Envelope, in *wire.Reader, reply func([
 	s.mu.Lock()
 	if im := s.kept.image; im != nil && im.applied.Index == index {
 		s.kept.progress, s.kept.announced = time.Now(), time.Now()
-	} else if r.record.Kind == Durable && r.host.opts.Resume.Large != nil {
+	} else if r.record.Kind == Durable && r.host.opts.Scale.Resume.Large != nil {
 		s.wanted.Store(index)
 	}
 	s.mu.Unlock()

@@ -41,8 +41,8 @@ func TestTransferContinues(t *testing.T) {
 			bubbleWith(t, 3, Durable, func(o *Options) {
 				o.LogBudget = func() LogBudget { return LogBudget{Usual: 64 << 10, Most: 64 << 20} }
 				o.SnapshotRate = rate.NewLimiter(4*snapshotChunkBytes, snapshotChunkBytes)
-				o.Resume.Large = func(kv.ShardID) bool { return true }
-				o.Resume.Checkpoint = func(kv.ShardID) (staging.Checkpoint, bool) { return staging.Checkpoint{Position: []byte("k")}, true }
+				o.Scale.Resume.Large = func(kv.ShardID) bool { return true }
+				o.Scale.Resume.Checkpoint = func(kv.ShardID) (staging.Checkpoint, bool) { return staging.Checkpoint{Position: []byte("k")}, true }
 				o.Hooks.SnapshotReceived = func(_ kv.ServerID, n int64, _ time.Duration, err error) {
 					mu.Lock()
 					defer mu.Unlock()

@@ -45,7 +45,7 @@ func (n *Node) hostOptions() raftnode.Options {
 	}
 	c, t := n.config.Timing, n.world.Timing
 	t.Heartbeat, t.Election, t.Commit, t.WriteDeadline = c.Heartbeat, c.Election, c.Commit, c.WriteStall
-	return raftnode.Options{
+	o := raftnode.Options{
 		Node:    n.identity.Node(),
 		Dir:     n.world.FS.PathJoin(n.config.DataDir, "snapshots"),
 		FS:      n.world.FS,
@@ -62,17 +62,18 @@ func (n *Node) hostOptions() raftnode.Options {
 			}
 			return n.db.DropReplica(id.Shard)
 		},
-		MaySleep:     func() bool { return n.Level() >= kv.Level4 },
 		Ended:        func(shard kv.ShardID) bool { return n.machine.State().Retired(shard) != nil },
 		SnapshotRate: n.shards.SnapshotRate(),
 		Room:         n.reserve.ForEntries,
 		Reserve:      n.reserve,
 		LogBudget:    n.reserve.LogBudget,
-		Resume: staging.Resume{
-			Large:      n.isLarge,
-			Checkpoint: staging.In(n.world.FS, n.world.FS.PathJoin(n.config.DataDir, "store")).Load,
-		},
 	}
+	o.Scale.MaySleep = func() bool { return n.Level() >= kv.Level4 }
+	o.Scale.Resume = staging.Resume{
+		Large:      n.isLarge,
+		Checkpoint: staging.In(n.world.FS, n.world.FS.PathJoin(n.config.DataDir, "store")).Load,
+	}
+	return o
 }
 
 // resumedBytesMin is the size from which an interrupted transfer of a shard continues. A smaller shard
