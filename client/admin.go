@@ -187,7 +187,16 @@ func (c *Client) ClusterConfig(ctx context.Context) (ClusterConfig, error) {
 
 // SetClusterConfig replaces the settings if their revision is still the one in cfg.
 func (c *Client) SetClusterConfig(ctx context.Context, cfg ClusterConfig) (ClusterConfig, error) {
-	return c.putConfig(ctx, http.MethodPut, cfg, cfg.Revision)
+	set, err := c.putConfig(ctx, http.MethodPut, cfg, cfg.Revision)
+	if CodeOf(err) != kv.CodeInvalid || cfg.SlowThreshold != 0 || cfg.GrowBytes != 0 {
+		return set, err
+	}
+	// The settings may have come from a node of release 0.3.0, which refuses the members that it does not know.
+	return c.putConfig(ctx, http.MethodPut, struct {
+		ClusterConfig
+		SlowThreshold *int `json:"slow_threshold,omitempty"`
+		GrowBytes     *int `json:"grow_bytes,omitempty"`
+	}{ClusterConfig: cfg}, cfg.Revision)
 }
 
 // ChangeClusterConfig changes some settings; revision 0 = whatever the others are.

@@ -53,7 +53,7 @@
 //	cursors         cursor.go, clusterid.go (of another cluster)
 //	the cluster     admin.go, shards.go, operations.go, check.go, config.go, settings.go
 //	keyspaces       keyspaces.go, leases.go, load.go; rules.go (placement rules)
-//	slowness        slow.go (request ids, Server-Timing, slow requests)
+//	slowness        slow.go (request ids, Server-Timing, slow requests), debug.go (profiles)
 //	security        tokens.go, audit.go
 //	the node        info.go (probes, metrics, OpenAPI), limits.go, ui.go (the console)
 package httpd

@@ -62,7 +62,7 @@ func newRig(t *testing.T, change ...func(*Options)) *rig {
 		c(&opts)
 	}
 	r.server = New(opts)
-	r.server.SetMember(Member{OKToStop: onlySelfIsNeeded})
+	r.server.SetMember(Member{OKToStop: onlySelfIsNeeded, Profile: fakeProfile, Metrics: fakeMetrics})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -100,6 +100,7 @@ func (s *Server) addControlRoutes(add func(path string, class gateway.Class, met
 	add("/v1/nodes/{id}/drain", control, post(s.drainNode(true)))
 	add("/v1/nodes/{id}/undrain", control, post(s.drainNode(false)))
 	add("/v1/nodes/{id}/ok-to-stop", control, get(s.getOKToStop))
+	add("/v1/nodes/{id}/metrics", control, get(s.getNodeMetrics))
 	add("/v1/shards", control, get(s.getShards))
 	add("/v1/shards/{id}", control, get(s.getShard))
 	add("/v1/shards/{id}/split", control, post(s.splitShard))
@@ -133,6 +134,9 @@ func (s *Server) addControlRoutes(add func(path string, class gateway.Class, met
 	add("/livez", probe, read(gateway.NeedNothing, s.getLive))
 	add("/readyz", probe, read(gateway.NeedNothing, s.getReady))
 	add("/metrics", probe, read(gateway.NeedLastToken, s.getMetrics))
+	add("/debug/pprof", control, read(gateway.NeedAdmin, s.getProfiles))
+	add("/debug/pprof/", control, read(gateway.NeedAdmin, s.getProfiles))
+	add("/debug/pprof/{profile}", control, read(gateway.NeedAdmin, s.getProfile))
 	add("/openapi.json", control, read(gateway.NeedNothing, s.getOpenAPI))
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/gateway"
+	"github.com/quorate-db/quorate/internal/profile"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -68,7 +69,7 @@ type Admin interface {
 	NoteBackup(ctx context.Context) error
 }
 
-// Member is what a node knows as a member of a cluster. Either function may be nil.
+// Member is what a node knows as a member of a cluster. Any function may be nil.
 type Member struct {
 	// ClusterID returns the cluster's id, "" before this node has joined one. It is called for every
 	// request, and works without a majority. Without it, Options.Origin is used.
@@ -76,6 +77,9 @@ type Member struct {
 	// OKToStop returns nil if every shard keeps its majority without a node, and kv.CodeConflict with the
 	// reason if not. Without it, its route answers 404.
 	OKToStop func(ctx context.Context, node kv.NodeID) error
+	// Profile returns a profile of a node, and Metrics its metrics as text. Without them, their routes answer 404.
+	Profile func(ctx context.Context, node kv.NodeID, q profile.Query) ([]byte, error)
+	Metrics func(ctx context.Context, node kv.NodeID) ([]byte, error)
 }
 
 // Upgrader is an Admin that can end an upgrade.

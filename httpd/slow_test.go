@@ -100,7 +100,7 @@ func TestSlowRequestsShowOnlyReadableKeys(t *testing.T) {
 	g := newGuardedRig(t, withSlowLog(log))
 	own := g.access.all[slices.IndexFunc(g.access.all, func(t kv.Token) bool { return t.Name == "viewer" })].ID
 	for i, key := range []string{"app/a", "other/\xff", "", "other/mine"} {
-		r := timing.Record{ID: timing.NewID(), Op: "get", Key: []byte(key), Token: g.access.all[0].ID, TokenName: "web"}
+		r := timing.Record{ID: timing.NewID(), Op: "get", Key: []byte(key), Token: strings.Repeat("0", len(own)), TokenName: "web"}
 		if r.Phases[timing.Lock] = time.Second; i == 3 {
 			r.Token, r.TokenName = own, "viewer"
 		}

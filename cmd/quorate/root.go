@@ -69,7 +69,7 @@ QUORATE_ENDPOINT, and so on. Exit codes: 0 ok, 1 error, 2 usage, 3 not found,
 	add("data", withExplain(touchCommand(env)), scanCommand(env), watchCommand(env), withExplain(txnCommand(env)))
 	add("data", lockCommand(env), leasesCommand(env), importCommand(env), exportCommand(env), backupCommand(env), restoreCommand(env))
 	add("cluster", nodesCommand(env), shardsCommand(env), topCommand(env), hotCommand(env), problemsCommand(env), eventsCommand(env), operationsCommand(env), auditCommand(env),
-		slowCommand(env), healthCommand(env), checkCommand(env), benchCommand(env))
+		slowCommand(env), healthCommand(env), checkCommand(env), debugCommand(env), benchCommand(env))
 	add("change", drainCommand(env), rebalanceCommand(env), configCommand(env), rulesCommand(env), keyspacesCommand(env), upgradeCommand(env))
 	add("change", tokenCommand(env), loginCommand(env), whoamiCommand(env))
 	root.AddCommand(manCommand(), versionCommand(env))

@@ -31,6 +31,7 @@ type Options struct {
 	Zones             []string // zone of node i is Zones[(i-1) % len]; empty = none
 	HTTPS             bool     // the nodes serve clients over HTTPS, as configured in ExtraArgs
 	ExtraArgs         []string // appended to every `serve`
+	Env               []string // added to the environment of every node
 	// NodeArgs returns arguments for the `serve` of node i alone; may be nil.
 	NodeArgs func(i int) []string
 }
@@ -175,6 +176,7 @@ func (c *Cluster) Start(i int) error {
 	}
 	cmd := exec.Command(c.opts.Binary, args...)
 	cmd.Stdout, cmd.Stderr = logFile, logFile
+	cmd.Env = append(os.Environ(), c.opts.Env...)
 	// A process group of its own: Ctrl-C in the terminal reaches only the parent, which then
 	// stops the nodes in order.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -1,13 +1,16 @@
 package server
 
 import (
+	"context"
+
 	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/metrics"
 )
 
 // newGateway returns the node's gateway. The servers of all protocols share it, and so its limits.
-func (p *process) newGateway(tokens gateway.Access) *gateway.Gateway {
-	return gateway.New(gateway.Options{
+// The caller calls stop after the last request.
+func (p *process) newGateway(ctx context.Context, tokens gateway.Access) (_ *gateway.Gateway, stop func()) {
+	o := gateway.Options{
 		Data:       p.node.Router(),
 		Access:     tokens,
 		Level:      p.node.Level,
@@ -20,7 +23,12 @@ func (p *process) newGateway(tokens gateway.Access) *gateway.Gateway {
 			p.meter.Operation(metrics.Operation(o))
 			p.node.load.recorder.Observe(o.Op, o.Code, o.Duration, o.Waited)
 		},
-	})
+	}
+	stop = func() {}
+	if tracer := p.startTracing(ctx); tracer != nil {
+		o.Trace, stop = tracer.Trace, tracer.Close
+	}
+	return gateway.New(o), stop
 }
 
 // keyspaceOf returns the name of the keyspace that holds a key, "" if there is none.

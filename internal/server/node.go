@@ -53,6 +53,8 @@ type World struct {
 	Hooks     Hooks
 	// Problems, if not nil, returns more problems for the node's reports.
 	Problems func(*Node) []kv.Problem
+	// Metrics, if not nil, returns the node's metrics as text, for other nodes.
+	Metrics func() ([]byte, error)
 	// Timing holds settings that Config.Timing does not have; zero fields take the defaults.
 	Timing raftnode.Timing
 	// BeforeLogWrite, if not nil, is called before each write to the shared Raft log. A

@@ -64,6 +64,7 @@ func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
 		Hooks:  p.hooks(),
 
 		Problems: p.problems,
+		Metrics:  p.metricsText,
 	})
 	if err != nil {
 		return errors.Join(err, ignoreClosed(peers.Close()))
@@ -185,7 +186,8 @@ func (p *process) serve(ctx context.Context) error {
 		return errors.Join(err, p.closeNode(ctx))
 	}
 	defer p.node.load.start(ctx)()
-	gate := p.newGateway(authn.tokens)
+	gate, closeGate := p.newGateway(ctx, authn.tokens)
+	defer closeGate()
 	if p.stopEtcd, err = p.serveEtcd(ctx, gate); err != nil {
 		return errors.Join(err, l.Close(), p.closeNode(ctx))
 	}
@@ -210,7 +212,7 @@ func (p *process) serve(ctx context.Context) error {
 		AllowedOrigins:  p.config.Clients.origins(),
 		FoundedAtLevel1: p.node.FoundedAtLevel1,
 	})
-	edge.SetMember(httpd.Member{ClusterID: p.node.identity.ClusterID, OKToStop: p.node.Control().OKToStop})
+	edge.SetMember(p.member())
 	p.meter.Watch(func() metrics.Snapshot {
 		s := snapshot(p.node, edge)
 		s.Checks = append(s.Checks, probes.tokenChecks()...)

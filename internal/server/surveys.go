@@ -15,6 +15,7 @@ type surveys struct {
 	auditLogs *auth.AuditLogs
 	load      *clusterLoad
 	slowLog   *slowlog.Log
+	debugging debugging
 }
 
 // openSurveys registers the questions that the node answers. The mesh has not started yet.
@@ -22,7 +23,8 @@ func (n *Node) openSurveys() {
 	n.survey = survey.New(n.mesh, n.memberNames)
 	n.auditLogs = auth.NewAuditLogs(n.survey)
 	n.load = newClusterLoad(n)
-	n.slowLog = slowlog.New(n.survey, func() time.Duration { return n.machine.State().SlowThreshold() }, n.log)
+	n.slowLog = slowlog.New(n.survey, func() time.Duration { return time.Duration(n.machine.State().Config().SlowThreshold) }, n.log)
+	n.debugging = newDebugging(n.survey, n.world.Metrics)
 }
 
 // SlowLog returns the node's slow requests, for its gateway.

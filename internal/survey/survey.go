@@ -21,6 +21,8 @@ import (
 const (
 	// wait bounds how long AskAll waits for a node.
 	wait = 3 * time.Second
+	// answerTimeout bounds how long a node prepares an answer. A profile may take a minute.
+	answerTimeout = 2 * time.Minute
 	// asksMax bounds the nodes that one AskAll asks concurrently.
 	asksMax = 16
 	// answersMax bounds the answers to one question that a node prepares concurrently for other nodes.
@@ -98,7 +100,7 @@ func (q *Question[Q, A]) serve(_ kv.NodeID, req []byte, reply func([]byte, error
 		return
 	}
 	started := q.survey.start(func() {
-		ctx, cancel := context.WithTimeout(q.survey.life, kv.RequestTimeoutMax)
+		ctx, cancel := context.WithTimeout(q.survey.life, answerTimeout)
 		defer cancel()
 		answer, err := q.answer(ctx, query)
 		<-q.slots

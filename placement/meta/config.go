@@ -67,9 +67,6 @@ func slowThresholdOf(c *metapb.ClusterConfig) kv.Duration {
 	return kv.Duration(*c.SlowThresholdNs)
 }
 
-// SlowThreshold returns the setting slow_threshold. Unlike Config, it is cheap enough for every request.
-func (s *State) SlowThreshold() time.Duration { return time.Duration(slowThresholdOf(s.config)) }
-
 // durationOf returns a stored duration. One above the limit stays invalid and does not overflow.
 func durationOf(ms int64, limit time.Duration) kv.Duration {
 	return kv.Duration(min(max(ms, 0), limit.Milliseconds()+1)) * kv.Duration(time.Millisecond)

@@ -51,6 +51,8 @@ const (
 	MethodAudit    Method = 96  // the newest entries of the audit log
 	MethodDiskFull Method = 98  // the sender's disk is full
 	MethodSlow     Method = 103 // the node's slow requests
+	MethodProfile  Method = 105 // a profile of the Go runtime
+	MethodMetrics  Method = 106 // the node's metrics as text
 	MethodEtcdURL  Method = 110 // where the node serves a keyspace to etcd's clients; from level 3 on
 )
 

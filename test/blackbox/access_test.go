@@ -30,9 +30,9 @@ type guarded struct {
 }
 
 // startGuarded returns when there is a root token that can write keys.
-func startGuarded(t *testing.T) *guarded {
+func startGuarded(t *testing.T, env ...string) *guarded {
 	g := &guarded{rootFile: filepath.Join(t.TempDir(), "root")}
-	g.Cluster = harness.Describe(t, harness.Shape{Nodes: 3, Args: []string{"--auth", "--root-token-file", g.rootFile}})
+	g.Cluster = harness.Describe(t, harness.Shape{Nodes: 3, Args: []string{"--auth", "--root-token-file", g.rootFile}, Env: env})
 	if err := g.StartAll(); err != nil {
 		t.Fatal(err)
 	}

@@ -31,6 +31,7 @@ type Shape struct {
 	Plain             bool                             // no cluster secret
 	Zones             []string                         // of node i: Zones[(i-1) % len]; empty = none
 	Args              []string                         // for every node
+	Env               []string                         // added to the environment of every node
 	NodeArgs          func(c *Cluster, i int) []string // for node i
 }
 
@@ -71,7 +72,7 @@ func Describe(t testing.TB, s Shape) *Cluster {
 	c := &Cluster{Size: s.Nodes, room: room, DataDir: s.DataDir, stopped: map[int]int{}}
 	o := localcluster.Options{
 		Binary: s.Binary, Nodes: s.Nodes, HTTPPort: first, PeerPort: first + room, DataDir: s.DataDir,
-		Shards: s.Shards, ReplicationFactor: s.ReplicationFactor, Zones: s.Zones, ExtraArgs: s.Args,
+		Shards: s.Shards, ReplicationFactor: s.ReplicationFactor, Zones: s.Zones, ExtraArgs: s.Args, Env: s.Env,
 	}
 	if !s.Plain {
 		o.ExtraArgs = append([]string{"--cluster-secret-file", secretIn(t, s.DataDir)}, s.Args...)

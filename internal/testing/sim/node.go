@@ -140,7 +140,7 @@ func (n *Node) Start() error {
 	d.lag.on.Store(true)
 	n.mu.Lock()
 	n.id, n.run, n.quit = run.Identity().Node(), run, quit
-	n.gate = gateway.New(gateway.Options{Data: run.Router()})
+	n.gate = gateway.New(gateway.Options{Data: run.Router(), SlowLog: run.SlowLog()})
 	n.c.ids.Store(n.id, n.nameLocked())
 	n.mu.Unlock()
 	n.supervisors.Go(func() { n.supervise(run, quit) })
