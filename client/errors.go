@@ -60,6 +60,14 @@ func (e *Error) Error() string {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Cause }
 
+// StableText returns the text of err without the request id, so that repeated failures have the same text.
+func StableText(err error) string {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return strings.Replace(err.Error(), " [request "+e.RequestID+"]", "", 1)
+	}
+	return err.Error()
+}
+
 // CodeOf returns the code of err, "" if it is nil or not an *Error.
 func CodeOf(err error) kv.Code {
 	var e *Error

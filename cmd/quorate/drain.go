@@ -154,7 +154,7 @@ func stopReason(err error) string {
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Status != 0 {
 		return shown(e.Detail)
 	}
-	return err.Error()
+	return client.StableText(err)
 }
 
 // statusLine prints what a command waits for, each time that it changes.

@@ -137,7 +137,7 @@ a minute.`,
 					if err == nil || time.Since(answered) > stopBlind {
 						return err
 					}
-					if view.say("waiting: " + shown(err.Error())); !pause.For(ctx, stopPoll) {
+					if view.say("waiting: " + shown(client.StableText(err))); !pause.For(ctx, stopPoll) {
 						return fmt.Errorf("stopping %s is not safe yet: %w", pod, err)
 					}
 				}

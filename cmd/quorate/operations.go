@@ -211,7 +211,7 @@ func (f *clientFlags) follow(cmd *cobra.Command, c *client.Client, o *client.Ope
 		case err == nil:
 			*o = next
 		case client.IsUnavailable(err):
-			view.say("no response (" + err.Error() + "); the operation continues; retrying")
+			view.say("no response (" + client.StableText(err) + "); the operation continues; retrying")
 		default:
 			return err
 		}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/quorate-db/quorate/client"
 )
 
 const (
@@ -109,7 +111,7 @@ func raise(a *atomic.Int64, to int64) {
 }
 
 func (r *recorder) failure(outcome string, err error) {
-	text := err.Error()
+	text := client.StableText(err)
 	if len(text) > errorQuoteSize {
 		text = text[:errorQuoteSize]
 	}
