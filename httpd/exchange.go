@@ -162,11 +162,18 @@ func (x *exchange) WriteHeader(status int) {
 }
 
 // Write sends a part of the body.
-func (x *exchange) Write(b []byte) (int, error) {
+func (x *exchange) Write(b []byte) (int, error) { return x.send(b, nil) }
+
+// send sends a part of the body, and then calls flush unless that is nil.
+func (x *exchange) send(b []byte, flush func() error) (int, error) {
 	if x.status == 0 {
 		x.WriteHeader(http.StatusOK)
 	}
-	n, err := x.w.Write(b)
+	var abort func()
+	if w := x.w; x.r.ProtoMajor == 2 { // the connection has other streams, which may be well
+		abort = func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Unix(1, 0)) }
+	}
+	n, err := x.gate.Send(x.w, b, flush, abort)
 	x.bytesOut += int64(n)
 	return n, err
 }
@@ -180,9 +187,7 @@ func (x *exchange) writeBody(b []byte) {
 	if x.method == http.MethodHead {
 		return
 	}
-	n, err := x.w.Write(b)
-	x.bytesOut += int64(n)
-	if err != nil && x.outcome == kv.OutcomeNone {
+	if _, err := x.Write(b); err != nil && x.outcome == kv.OutcomeNone {
 		x.s.log.Debug("response not delivered", "request_id", x.id, "route", x.route, "error", err)
 	}
 }

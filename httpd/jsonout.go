@@ -15,8 +15,12 @@ import (
 // appendString appends text as a JSON string. It drops invalid UTF-8, which occurs only where our
 // own messages quote a client.
 func appendString[T string | []byte](b []byte, s T) []byte {
+	return append(appendEscaped(append(b, '"'), s), '"')
+}
+
+// appendEscaped appends the inside of a JSON string.
+func appendEscaped[T string | []byte](b []byte, s T) []byte {
 	const digits = "0123456789abcdef"
-	b = append(b, '"')
 	start := 0
 	for i := 0; i < len(s); {
 		c := s[i]
@@ -49,8 +53,7 @@ func appendString[T string | []byte](b []byte, s T) []byte {
 		i++
 		start = i
 	}
-	b = append(b, s[start:]...)
-	return append(b, '"')
+	return append(b, s[start:]...)
 }
 
 // appendBytes appends a member: "name" if the bytes are text, "name_b64" if not.
@@ -98,6 +101,11 @@ func appendItemMembers(b []byte, it *kvpb.Item, keysOnly bool) []byte {
 		b = append(b, ',')
 		b = appendBytes(b, "value", it.Value)
 	}
+	return appendItemFacts(b, it)
+}
+
+// appendItemFacts appends the members that follow an item's key and value.
+func appendItemFacts(b []byte, it *kvpb.Item) []byte {
 	b = appendVersion(b, "version", it.Version)
 	if it.ContentType != "" {
 		b = append(b, `,"content_type":`...)

@@ -1,19 +1,24 @@
 package httpd
 
 import (
+	"encoding/base64"
 	"net/http"
 	"net/url"
 	"strconv"
 	"time"
+	"unicode/utf8"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
 // Pages of a stream are small: the first line leaves soon, and little is held.
 const (
 	streamPageItems = 1000
 	// streamWriteBytes is after how much of a page it is written.
-	streamWriteBytes = 256 << 10
+	streamWriteBytes = 32 << 10
+	// valuePieceBytes is how much of a large value is encoded at once. Base64 needs a multiple of three.
+	valuePieceBytes = 3 << 11
 )
 
 // headerValueMax limits headers that repeat keys or list shards. Proxies refuse answers whose
@@ -249,7 +254,7 @@ func (x *exchange) servedBy(served []kv.Served, asked kv.Consistency) {
 // is the cursor to go on with. The deadline applies to each page, and a client
 // has as long to take one.
 func (s *Server) streamScan(x *exchange, req *kv.ScanRequest, paged kv.ScanRequest) error {
-	if err := x.gate.OpenStream(streamWriteBytes); err != nil {
+	if err := x.gate.OpenStream(); err != nil {
 		return err
 	}
 	if err := x.cut(&paged); err != nil {
@@ -322,43 +327,67 @@ func (w lineWriter) deadlines() {
 	}
 }
 
-// flush sends the lines in the exchange's buffer, and reports whether the client is still there.
+// flush sends and empties the exchange's buffer, and reports whether the client is still there.
 func (w lineWriter) flush() bool {
 	w.deadlines()
-	if _, err := w.x.Write(w.x.buf); err != nil {
-		return false
+	_, err := w.x.send(w.x.buf, w.rc.Flush)
+	w.x.buf = w.x.buf[:0]
+	return err == nil
+}
+
+// flushIfFull is flush, once the buffer has streamWriteBytes.
+func (w lineWriter) flushIfFull() bool { return len(w.x.buf) < streamWriteBytes || w.flush() }
+
+// item is appendItemMembers for the exchange's buffer, and reports whether the client is still there. It
+// sends a large value in pieces, so that a slow client holds no encoded copy of it.
+func (w lineWriter) item(it *kvpb.Item, keysOnly bool) bool {
+	x := w.x
+	if keysOnly || len(it.Value) <= valuePieceBytes {
+		x.buf = appendItemMembers(x.buf, it, keysOnly)
+		return true
 	}
-	return w.rc.Flush() == nil
+	name, encode := `,"value_b64":"`, base64.StdEncoding.AppendEncode
+	text := utf8.Valid(it.Value)
+	if text {
+		name, encode = `,"value":"`, appendEscaped[[]byte]
+	}
+	x.buf = append(appendBytes(x.buf, "key", it.Key), name...)
+	for rest := it.Value; len(rest) > 0; {
+		n := min(len(rest), valuePieceBytes)
+		for text && n < len(rest) && !utf8.RuneStart(rest[n]) {
+			n--
+		}
+		if x.buf, rest = encode(x.buf, rest[:n]), rest[n:]; !w.flushIfFull() {
+			return false
+		}
+	}
+	x.buf = appendItemFacts(append(x.buf, '"'), it)
+	return true
 }
 
 // write writes a page and reports whether the client is still there.
 func (st *stream) write(page *kv.Page) bool {
 	x := st.x
-	b := x.buf[:0]
+	x.buf = x.buf[:0]
 	// Items and prefixes are one sequence in two lists: merge them.
 	items, prefixes := page.Items, page.CommonPrefixes
 	for len(items) > 0 || len(prefixes) > 0 {
+		x.buf = append(x.buf, '{')
 		if len(prefixes) == 0 || (len(items) > 0 && (string(items[0].Key) < string(prefixes[0])) != st.req.Reverse) {
-			b = appendItem(b, items[0], st.req.KeysOnly)
+			if !st.item(items[0], st.req.KeysOnly) {
+				return false
+			}
 			items = items[1:]
 		} else {
-			b = append(b, '{')
-			b = appendBytes(b, "common_prefix", prefixes[0])
-			b = append(b, '}')
-			prefixes = prefixes[1:]
+			x.buf, prefixes = appendBytes(x.buf, "common_prefix", prefixes[0]), prefixes[1:]
 		}
-		b = append(b, '\n')
 		if st.left > 0 {
 			st.left--
 		}
-		if len(b) >= streamWriteBytes {
-			if x.buf = b; !st.flush() {
-				return false
-			}
-			b = b[:0]
+		if x.buf = append(x.buf, '}', '\n'); !st.flushIfFull() {
+			return false
 		}
 	}
-	x.buf = b
 	return st.flush()
 }
 

@@ -214,6 +214,7 @@ func (w *watching) snapshot() error {
 // state writes a range as it is at one version.
 func (w *watching) state(req kv.ScanRequest, first bool) error {
 	x := w.x
+	defer x.gate.DropAnswer()
 	for ; ; first = false {
 		page, err := x.gate.StreamPage(req, false)
 		if err != nil {
@@ -227,8 +228,11 @@ func (w *watching) state(req kv.ScanRequest, first bool) error {
 		}
 		for _, item := range page.Items {
 			w.begin(0)
-			x.buf = append(appendItemMembers(append(x.buf, `{"type":"put",`...), item, w.KeysOnly), `,"initial":true}`...)
-			if w.end(); len(x.buf) >= streamWriteBytes && !w.flush() {
+			if x.buf = append(x.buf, `{"type":"put",`...); !w.item(item, w.KeysOnly) {
+				return gateway.ErrLeft
+			}
+			x.buf = append(x.buf, `,"initial":true}`...)
+			if w.end(); !w.flushIfFull() {
 				return gateway.ErrLeft
 			}
 		}
@@ -260,12 +264,7 @@ func (w *watching) follow() error {
 		if x.method == http.MethodHead {
 			return nil
 		}
-		if err := x.gate.HoldChanges(got.Changes); err != nil {
-			return err
-		}
-		more := w.write(&got)
-		x.gate.DropAnswer()
-		if !more || draining {
+		if !w.write(&got) || draining {
 			return nil
 		}
 		if w.events && got.Waiting != "" && time.Since(w.waits) >= eventsPatience {
@@ -304,11 +303,14 @@ func (w *watching) write(got *kv.Changes) bool {
 			id = 0
 		}
 		w.begin(id)
-		if x.buf = appendChange(x.buf, c, w.KeysOnly); more {
+		if x.buf = append(x.buf, changeStart(c)...); !w.item(c.Item, w.KeysOnly || c.Deleted || c.Touched) {
+			return false
+		}
+		if x.buf = appendPrevious(x.buf, c); more {
 			x.buf = append(x.buf, `,"more":true`...)
 		}
 		x.buf = append(x.buf, '}')
-		if w.end(); len(x.buf) >= streamWriteBytes && !w.flush() {
+		if w.end(); !w.flushIfFull() {
 			return false
 		}
 	}
@@ -355,7 +357,7 @@ func (w *watching) end() {
 // flush sends what was written, and reports whether the client is still there.
 func (w *watching) flush() bool {
 	ok := w.lineWriter.flush()
-	if w.x.buf = w.x.buf[:0]; cap(w.x.buf) > watchBufferKept {
+	if cap(w.x.buf) > watchBufferKept {
 		w.x.buf = nil
 	}
 	w.marked = time.Now()
@@ -364,17 +366,22 @@ func (w *watching) flush() bool {
 
 // appendChange appends a change as an object without its end.
 func appendChange(b []byte, c *kvpb.Change, keysOnly bool) []byte {
+	return appendPrevious(appendItemMembers(append(b, changeStart(c)...), c.Item, keysOnly || c.Deleted || c.Touched), c)
+}
+
+func changeStart(c *kvpb.Change) string {
 	switch {
 	case c.Deleted:
-		b = append(b, `{"type":"delete",`...)
+		return `{"type":"delete",`
 	case c.Touched:
-		b = append(b, `{"type":"touch",`...)
-	default:
-		b = append(b, `{"type":"put",`...)
+		return `{"type":"touch",`
 	}
-	b = appendItemMembers(b, c.Item, keysOnly || c.Deleted || c.Touched)
-	if c.Previous != 0 {
-		b = appendVersion(b, "previous", c.Previous)
+	return `{"type":"put",`
+}
+
+func appendPrevious(b []byte, c *kvpb.Change) []byte {
+	if c.Previous == 0 {
+		return b
 	}
-	return b
+	return appendVersion(b, "previous", c.Previous)
 }

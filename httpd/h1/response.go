@@ -27,7 +27,7 @@ type response struct {
 	closes bool   // the answer says that the connection ends
 
 	conn *conn // nil: nothing is written before send
-	sent bool  // by sendLarge already, and
+	sent int   // bytes of the body that sendLarge has written, and
 	ok   bool  // whether that left the connection good
 }
 
@@ -99,7 +99,7 @@ func (w *response) Write(p []byte) (int, error) {
 		}
 		return 0, http.ErrBodyNotAllowed
 	}
-	if w.conn != nil && len(w.body) == 0 && len(p) == w.length && len(p) > copyMax {
+	if w.conn != nil && len(w.body) == 0 && (w.sent > 0 || len(p) > copyMax) && w.length >= 0 {
 		return w.sendLarge(p)
 	}
 	w.body = append(w.body, p...)
@@ -117,8 +117,8 @@ func (w *response) hasBody() bool {
 // send writes the whole answer and reports whether the connection can be used for the next
 // request; with ends it cannot.
 func (w *response) send(nc net.Conn, ends bool) bool {
-	if w.sent {
-		return w.ok
+	if w.sent > 0 {
+		return w.ok && w.sent == w.length
 	}
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
@@ -150,15 +150,21 @@ func (w *response) endHead(b []byte, ends bool) []byte {
 	return append(b, "\r\n"...)
 }
 
-// sendLarge writes the head and the whole body before the request ends. Until then the request
+// sendLarge writes the head and a part of the body before the request ends. Until then the request
 // holds its share of the budget for large answers, which the client must have received first.
 func (w *response) sendLarge(body []byte) (int, error) {
-	ends := w.conn.s.closing.Load()
-	w.out = w.endHead(w.out, ends)
-	parts := net.Buffers{w.out, body}
-	_, err := parts.WriteTo(w.conn.nc)
-	w.sent, w.ok = true, err == nil && !ends && !w.closes
-	if err != nil {
+	if w.sent+len(body) > w.length {
+		return 0, http.ErrContentLength
+	}
+	parts := net.Buffers{body}
+	if w.sent == 0 {
+		ends := w.conn.s.closing.Load()
+		w.out, w.ok = w.endHead(w.out, ends), !ends && !w.closes
+		parts = net.Buffers{w.out, body}
+	}
+	w.sent += len(body)
+	if _, err := parts.WriteTo(w.conn.nc); err != nil {
+		w.ok = false
 		return 0, err
 	}
 	return len(body), nil

@@ -12,12 +12,14 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
 const (
 	responseBytes = 1 << 20   // after which a response ends with its revision, or as a fragment
+	laggingBytes  = 4 << 20   // of changes that a stream has not sent yet
 	historyBytes  = 512 << 10 // of one read of the history
 )
 
@@ -58,14 +60,20 @@ func (w *watchStream) sendRecent(caughtUp []*watch) error {
 	})
 	w.position = recent.through
 	from := sort.Search(len(recent.changes), func(i int) bool { return recent.changes[i].Item.Revision >= first })
-	events, err := w.eventsFor(due, recent.changes[from:])
-	if err != nil { // they try again with the history
+	changes := recent.changes[from:]
+	size := sizeOfAll(changes)
+	events, err := w.eventsFor(due, changes)
+	if err != nil || size > gateway.PieceBytes && w.s.opts.Gateway.RangesFull() { // they try again with the history
 		for _, n := range due {
 			w.history.add(n)
 		}
 		return nil
 	}
-	return w.deliver(due, events, recent.through)
+	// The feed shares its changes. They become a stream's own only if it lags, and the feed drops them.
+	if size <= laggingBytes || changes[0].Item.Revision == recent.through {
+		size = 0
+	}
+	return w.deliver(due, events, recent.through, size)
 }
 
 // sendHistory makes the next read of a pass. If that fails, a later one tries again.
@@ -78,7 +86,7 @@ func (w *watchStream) sendHistory() error {
 	if h.turn = nil; len(passing) == 0 {
 		return nil
 	}
-	if h.turn = time.After(retryPause); w.paused {
+	if h.turn = time.After(retryPause); w.paused || w.s.opts.Gateway.RangesFull() {
 		return nil
 	}
 	w.Renew()
@@ -94,7 +102,7 @@ func (w *watchStream) sendHistory() error {
 	if err != nil {
 		return nil
 	}
-	if err := w.deliver(passing, events, through); err != nil {
+	if err := w.deliver(passing, events, through, sizeOfAll(changes)); err != nil {
 		return err
 	}
 	// A client that resumes many watches waits for each to be created. Those requests get most of the time.
@@ -202,13 +210,21 @@ func (c *call) previous(change *kvpb.Change) (*mvccpb.KeyValue, error) {
 	return nil, err
 }
 
-// deliver sends watches their events, which are all through a revision.
-func (w *watchStream) deliver(watches []*watch, events map[*watch][]*mvccpb.Event, through int64) error {
+// deliver sends watches their events, which are all through a revision. ownBytes is the size of the
+// changes that stay in memory only for this stream meanwhile.
+func (w *watchStream) deliver(watches []*watch, events map[*watch][]*mvccpb.Event, through int64, ownBytes int) error {
+	var out *gateway.Outbox
+	if ownBytes > gateway.PieceBytes {
+		out = outboxOf(w.life, w.s.opts.Gateway)
+		defer out.Release(out.Hold("", int64(ownBytes), nil))
+	}
 	for _, n := range watches {
 		if err := w.sendEvents(n, events[n], through); err != nil {
 			return err
 		}
-		n.next = max(n.next, through+1)
+		if n.next = max(n.next, through+1); out != nil {
+			out.Progress()
+		}
 	}
 	return nil
 }

@@ -157,6 +157,13 @@ func sizeOf(change *kvpb.Change) int {
 	return overhead + len(change.Item.Key) + len(change.Item.Value) + len(change.PreviousItem.GetValue())
 }
 
+func sizeOfAll(changes []*kvpb.Change) (n int) {
+	for _, change := range changes {
+		n += sizeOf(change)
+	}
+	return n
+}
+
 // skipTo moves the position over changes that the feed cannot get. Each stream finds out from the history
 // what that means for its watches.
 func (f *feed) skipTo(revision int64) {

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -53,6 +54,7 @@ type jsonStream struct {
 	control *http.ResponseController
 	body    *io.LimitedReader
 	values  *json.Decoder
+	out     *gateway.Outbox
 	begun   bool // the status is sent
 }
 
@@ -110,6 +112,10 @@ func (j *jsonStream) SendMsg(m any) error {
 }
 
 func (j *jsonStream) write(before string, m proto.Message, after string) error {
+	size, out := proto.Size(m), j.out
+	if size > countedBytes { // the message, and its text in base64
+		defer out.Release(out.Hold("", int64(size+size*4/3), nil))
+	}
 	text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
 	if err == nil {
 		text, err = json.Marshal(json.RawMessage(text)) // without protojson's random spaces
@@ -117,9 +123,11 @@ func (j *jsonStream) write(before string, m proto.Message, after string) error {
 	if err != nil {
 		return err
 	}
+	out.Progress()
 	j.begun = true
 	_ = j.control.SetWriteDeadline(time.Now().Add(kv.RequestTimeoutMax))
-	_, err = j.w.Write(slices.Concat([]byte(before), text, []byte(after)))
+	text = slices.Concat([]byte(before), text, []byte(after))
+	_, err = out.Write(j.w, text)
 	return err
 }
 
@@ -152,6 +160,8 @@ func (s *Server) serveJSON(w http.ResponseWriter, r *http.Request) {
 	j := &jsonStream{w: w, control: http.NewResponseController(w), body: &io.LimitedReader{R: r.Body}}
 	j.values = json.NewDecoder(j.body)
 	j.ctx = context.WithValue(metadata.NewIncomingContext(r.Context(), metadataOf(r.Header)), jsonKey{}, j)
+	j.out = outboxOf(j.ctx, s.opts.Gateway)
+	j.ctx = context.WithValue(j.ctx, outboxKey{}, j.out)
 	first, rest, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	var err error
 	switch {

@@ -54,6 +54,7 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 			return none, status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 		}
 		last, err := c.streamRange(r, func(kvs []*mvccpb.KeyValue) error {
+			c.WaitsIn(outboxOf(c.life, s.opts.Gateway))
 			err := stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: kvs}})
 			c.Renew()
 			return cmp.Or(err, c.StillAllowed())
@@ -61,6 +62,7 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 		if err != nil {
 			return none, err
 		}
+		c.WaitsIn(outboxOf(c.life, s.opts.Gateway))
 		return none, stream.Send(&pb.RangeStreamResponse{RangeResponse: last})
 	})
 	return err

@@ -12,6 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
 	_ "google.golang.org/grpc/encoding/gzip" // for clients that compress
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -118,7 +119,7 @@ func New(opts Options) *Server {
 }
 
 func (s *Server) newGRPC(services []*grpc.ServiceDesc, options ...grpc.ServerOption) *grpc.Server {
-	g := grpc.NewServer(append(options, grpc.MaxRecvMsgSize(requestBytesMax))...)
+	g := grpc.NewServer(append(options, grpc.MaxRecvMsgSize(requestBytesMax), grpc.ForceServerCodecV2(codec{encoding.GetCodecV2("proto")}))...)
 	for _, service := range services {
 		g.RegisterService(service, s)
 	}

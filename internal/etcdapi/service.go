@@ -36,7 +36,10 @@ func (s *Server) services() (all []*grpc.ServiceDesc) {
 		for _, m := range desc.Methods {
 			out.Streams = append(out.Streams, grpc.StreamDesc{StreamName: m.MethodName, Handler: s.unaryHandler(m.Handler, q)})
 		}
-		out.Streams = append(out.Streams, desc.Streams...)
+		for _, stream := range desc.Streams {
+			stream.Handler = counted(s.opts.Gateway, stream.Handler)
+			out.Streams = append(out.Streams, stream)
+		}
 		for i := range out.Streams {
 			out.Streams[i].Handler = s.metrics.measured(desc.ServiceName, out.Streams[i])
 		}
@@ -51,7 +54,7 @@ func (s *Server) unaryHandler(method grpc.MethodHandler, q queueing) grpc.Stream
 		if err != nil {
 			return err
 		}
-		return stream.SendMsg(resp)
+		return send(stream.Context(), s.opts.Gateway, stream, resp)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // byteBudget bounds bytes that are held.
@@ -35,6 +36,11 @@ func (b *byteBudget) takeWithin(bytes, limit int64) bool {
 // await takes bytes as soon as there is room, in the order of the calls. It reports false if ctx ends
 // first, or if the bytes can never fit beside those that the caller holds already.
 func (b *byteBudget) await(ctx context.Context, bytes, held int64) bool {
+	return b.awaitWith(ctx, bytes, held, nil)
+}
+
+// awaitWith is await. While the caller is the first in line, it calls evict from time to time.
+func (b *byteBudget) awaitWith(ctx context.Context, bytes, held int64, evict func()) bool {
 	if held+bytes > b.max {
 		return false
 	}
@@ -50,8 +56,14 @@ func (b *byteBudget) await(ctx context.Context, bytes, held int64) bool {
 		<-b.turn
 	}()
 	for !b.take(bytes) {
+		var again <-chan time.Time
+		if evict != nil {
+			evict()
+			again = time.After(evictEvery)
+		}
 		select {
 		case <-b.gave:
+		case <-again:
 		case <-ctx.Done():
 			return false
 		}

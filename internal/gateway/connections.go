@@ -58,6 +58,10 @@ type Place struct {
 	reserved bool
 	since    time.Time
 	served   atomic.Bool // its last request for keys was not refused
+
+	// Guarded by outboxes.mu.
+	outboxes map[*Outbox]struct{} // from NewOutbox, while they hold something
+	left     bool
 }
 
 // networkOf returns the network whose addresses count as one client.
@@ -210,7 +214,10 @@ func (a *connections) forgetLocked(c *client) {
 func (g *Gateway) Admit(conn net.Conn) bool { return g.connections.admit(conn) }
 
 // Leave frees the place of a connection, if it has one.
-func (g *Gateway) Leave(conn net.Conn) { g.connections.leave(conn) }
+func (g *Gateway) Leave(conn net.Conn) {
+	g.outboxes.leave(g.PlaceOf(conn))
+	g.connections.leave(conn)
+}
 
 // PlaceOf returns the place of a connection, nil if it has none. Like Leave, it sees through wrappers
 // with a method NetConn, such as that of TLS.

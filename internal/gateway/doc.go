@@ -31,7 +31,7 @@
 //	timing.go                 where its time goes; slow requests
 //	access.go                 tokens and permissions
 //	read.go, scan.go          reads of keys and of ranges
-//	watch.go                  changes, and reads that wait for one
+//	watch.go, watchroom.go    changes, and reads that wait for one
 //	write.go, fence.go        writes, request ids, writes under a lock
 //	connections.go            connections and client addresses
 //	slots.go                  requests in flight
@@ -40,5 +40,6 @@
 //	turns.go                  requests that wait before they are read
 //	keyspace*.go              keyspaces and their leases
 //	hold.go, bytebudget.go    bytes of bodies and responses in memory
+//	room.go, outbox.go        responses that wait for their clients, and clients that have stalled
 //	pace.go, large.go         bytes per second of a client; activity.go says when they are limited
 package gateway

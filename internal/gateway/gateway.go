@@ -43,13 +43,14 @@ type Operation struct {
 
 // Gateway holds what the requests of one node share. It is safe for concurrent use.
 type Gateway struct {
-	opts        Options
-	connections connections
-	large       largeKeys
+	opts              Options
+	connections       connections
+	large, largePages largeKeys // values by their keys, and pages by their first keys
 
 	data, control, streams, watches, probes budget
 	sessions, waiting                       budget
 	turns                                   turns
+	outboxes                                outboxes
 	bodies, answers, ranges                 byteBudget
 	waitingWrites, queued                   atomic.Int64
 
@@ -80,8 +81,9 @@ func New(opts Options) *Gateway {
 		turns:       newTurns(l.DataInFlight),
 		bodies:      byteBudget{max: l.BodyBytesInFlight},
 		answers:     byteBudget{max: l.AnswerBytesInFlight},
-		ranges:      byteBudget{max: RangeBytesMax},
+		ranges:      byteBudget{max: l.RangeBytes},
 		drain:       make(chan struct{}),
+		outboxes:    outboxes{further: byteBudget{max: l.AnswerBytesInFlight / 2}},
 	}
 }
 
@@ -114,6 +116,7 @@ type Figures struct {
 	WaitingWrites          int   // among the watches: writes that wait for their key to be removed
 	Queued                 int   // requests that wait for their turn, or for room for a body or a response
 	BodyBytes, AnswerBytes int64 // held in memory
+	RangeBytes             int64 // see holdRange
 
 	Connections, Reserved int   // within the limit, and in the reserve
 	Refused               int64 // connections, since the start
@@ -125,7 +128,7 @@ func (g *Gateway) Figures() Figures {
 	f := Figures{
 		Data: g.data.used(), Control: g.control.used(), Streams: g.streams.used(), Watches: g.watches.used() + g.sessions.used(), Probes: g.probes.used(),
 		WaitingWrites: int(g.waitingWrites.Load()), Queued: int(g.queued.Load()) + g.waiting.used(),
-		BodyBytes: g.bodies.n.Load(), AnswerBytes: g.answers.n.Load(),
+		BodyBytes: g.bodies.n.Load(), AnswerBytes: g.answers.n.Load(), RangeBytes: g.ranges.n.Load(),
 	}
 	a := &g.connections
 	a.mu.Lock()

@@ -8,10 +8,13 @@ import (
 
 // held is what a request holds of the byte budgets of its node and its client.
 type held struct {
-	bodies  int64 // bytes of bodies
-	answers int64 // bytes of answers
-	ranges  int64 // see HoldRange
-	paced   bool  // what await let through last was counted
+	bodies  int64  // bytes of bodies
+	answers int64  // bytes of answers
+	ranges  int64  // see holdRange
+	room    room   // of answers
+	changes *Hold  // see shareChanges
+	outbox  Outbox // see Send
+	paced   bool   // what await let through last was counted
 }
 
 // BodyBytesFirst is the most that an edge allocates for a body before any of it has arrived. It is
@@ -98,19 +101,12 @@ func (r *Request) awaitRoom(budgets bytePair, bytes, held int64) bool {
 	return budgets.await(r.ctx, bytes, held)
 }
 
-// bodyBudgets returns the budgets for the request's body, and responseBudgets those for its answer.
+// bodyBudgets returns the budgets for the request's body.
 func (r *Request) bodyBudgets() bytePair {
 	if c := r.client; c != nil {
 		return bytePair{&r.g.bodies, &c.bodies}
 	}
 	return bytePair{node: &r.g.bodies}
-}
-
-func (r *Request) responseBudgets() bytePair {
-	if c := r.client; c != nil {
-		return bytePair{&r.g.answers, &c.answers}
-	}
-	return bytePair{node: &r.g.answers}
 }
 
 // HoldAnswer counts bytes of an answer to a read until the request ends: a slow
@@ -124,10 +120,10 @@ func (r *Request) HoldAnswer(n int64) error {
 }
 
 func (r *Request) countResponse(n int64) error {
-	if !r.responseBudgets().take(n, 1) {
+	grow := func() bool { return r.resize(r.answers + n) }
+	if !grow() && !(r.g.outboxes.makeRoom(r.room, n) && soon(grow)) {
 		return errResponsesHeld()
 	}
-	r.answers += n
 	return nil
 }
 
@@ -135,15 +131,10 @@ func errResponsesHeld() error {
 	return refuse(kv.CodeOverloaded, "too many bytes of answers are held at this node")
 }
 
-func (r *Request) releaseResponse(n int64) {
-	r.responseBudgets().release(n)
-	r.answers -= n
-}
-
 // DropAnswer releases the answers that the request holds: the edge has sent or discarded them.
 func (r *Request) DropAnswer() {
 	if r.answers > 0 {
-		r.releaseResponse(r.answers)
+		r.resize(0)
 	}
 }
 

@@ -13,19 +13,29 @@ import (
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
-// RangeBytesMax bounds the bytes that a node holds for responses that cannot be divided into pages.
+// RangeBytesMax is the default limit of the bytes that a node holds for responses that cannot be divided into pages.
 const RangeBytesMax = 512 << 20
 
-// HoldRange counts bytes of a response that cannot be divided, until DropRange or the end of the request.
-func (r *Request) HoldRange(bytes int64) error {
-	if !r.g.ranges.take(bytes) {
+// holdRange makes the request hold n bytes of a response that cannot be divided, until DropRange or its
+// end. Small ones always fit, because their number is limited. Those of single keys may exceed the budget
+// by an eighth, so that ranges cannot keep them out.
+func (r *Request) holdRange(n int64, single bool) error {
+	b, more := &r.g.ranges, n-r.ranges
+	limit := b.max
+	if single {
+		limit += b.max / 8
+	}
+	if more <= 0 || n <= answerBytesSmall {
+		b.n.Add(more)
+	} else if !b.takeWithin(more, limit) {
+		r.g.outboxes.makeRoom(room{bytePair: bytePair{node: b}}, more) // for the next try
 		return errResponsesHeld()
 	}
-	r.ranges += bytes
+	r.ranges = n
 	return nil
 }
 
-// DropRange releases what HoldRange has counted.
+// DropRange releases what holdRange has counted.
 func (r *Request) DropRange() {
 	if r.ranges > 0 {
 		r.g.ranges.release(r.ranges)
@@ -41,7 +51,7 @@ type KeyspaceData interface {
 
 // ReadKeyspace reads keys, their number or leases from the keyspace with a prefix. A lease
 // needs a reader of its keys, and the list of leases one of the whole keyspace. The keys count as with
-// HoldRange.
+// holdRange.
 func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.ReadOptions) (*kvpb.ReadResponse, kv.Served, error) {
 	var spans []kv.Span
 	for _, key := range req.Gets {
@@ -73,6 +83,17 @@ func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.Rea
 	if err != nil {
 		return nil, kv.Served{}, err
 	}
+	// The size of the last such read, if that was large, needs room before anything is read.
+	held, single, sizes := r.ranges, len(req.Gets) == 1 && req.Scan == nil, &r.g.largePages
+	if single {
+		sizes = &r.g.large
+	}
+	keys := single || req.Scan != nil && !req.Scan.KeysOnly
+	if keys {
+		if err := r.holdRange(held+sizes.size(spans[0].Start), single); err != nil {
+			return nil, kv.Served{}, err
+		}
+	}
 	resp, served, err := r.g.ReadUnchecked(ctx, prefix, &kvpb.ReadRequest{Gets: req.Gets, Scan: req.Scan, Count: req.Count, Leases: leases}, opts)
 	if err != nil {
 		return nil, served, err
@@ -85,7 +106,11 @@ func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.Rea
 			l.Keys = nil
 		}
 	}
-	return resp, served, r.HoldRange(sizeOf(resp))
+	size := sizeOf(resp)
+	if keys {
+		sizes.note(spans[0].Start, size)
+	}
+	return resp, served, r.holdRange(held+size, single)
 }
 
 // itemBytes is about what a key takes in memory beside its bytes and those of its value.

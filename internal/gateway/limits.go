@@ -16,6 +16,7 @@ type Limits struct {
 	BodyBytesInFlight int64 // request bodies held
 	// AnswerBytesInFlight bounds answers to reads that are held, small ones apart.
 	AnswerBytesInFlight int64
+	RangeBytes          int64 // see holdRange
 
 	Connections        int // of clients
 	ConnectionsReserve int // in addition, for requests that are not about keys
@@ -40,6 +41,7 @@ func (l *Limits) setDefaults() {
 	setDefault(&l.ProbesInFlight, kv.ProbesInFlightMax)
 	setDefault(&l.BodyBytesInFlight, kv.BodyBytesInFlightMax)
 	setDefault(&l.AnswerBytesInFlight, kv.AnswerBytesInFlightMax)
+	setDefault(&l.RangeBytes, RangeBytesMax)
 	// A node that has no descriptors left for its files dies.
 	room := min(kv.ConnectionsMax, descriptors()/2)
 	setDefault(&l.Connections, room)

@@ -47,8 +47,13 @@ type Read struct {
 
 // Read reads a key, waits for news if the client asks for that, and finds room for the value.
 func (r *Request) Read(key []byte, read Read) (kv.Reading, error) {
-	if r.g.large.size(key) > 0 {
+	if known := r.g.large.size(key); known > 0 {
 		r.Allow(transferTimeout)
+		if !read.NoValue && read.Wait == 0 && !read.Seen.Exists && r.mayRead(kv.KeySpan(key)) == nil {
+			if err := r.awaitResponse(known); err != nil { // before it is read
+				return kv.Reading{}, err
+			}
+		}
 	}
 	reading, err := r.Get(key, read.Options)
 	if err == nil && read.Wait > 0 && !read.Seen.differs(reading.Item) {
@@ -72,15 +77,13 @@ func (r *Request) holdValue(key []byte, opts kv.ReadOptions, reading kv.Reading)
 			return reading, nil
 		}
 		r.DropAnswer() // not 0 if the value has grown during the wait
-		budgets := r.responseBudgets()
-		if !budgets.queued() && r.countResponse(size) == nil {
+		if !r.responseRoom().queued() && r.resize(size) {
 			return reading, nil
 		}
 		r.Allow(transferTimeout)
-		if !r.awaitRoom(budgets, size, 0) {
-			return kv.Reading{}, errResponsesHeld()
+		if err := r.awaitResponse(size); err != nil {
+			return kv.Reading{}, err
 		}
-		r.answers = size
 		if reading, err = r.Get(key, opts); err != nil {
 			return reading, err
 		}
@@ -109,6 +112,13 @@ func (r *Request) MultiGet(keys [][]byte, opts kv.ReadOptions) ([]kv.Reading, er
 	if err != nil {
 		return nil, err
 	}
+	held, known := r.answers, int64(0)
+	for _, key := range keys {
+		known += r.g.large.size(key)
+	}
+	if err := r.HoldAnswer(min(known, r.g.opts.Limits.AnswerBytesPerClient/2)); err != nil {
+		return nil, err
+	}
 	readings, err := r.g.opts.Data.MultiGet(ctx, keys, opts)
 	if err != nil {
 		return nil, err
@@ -116,11 +126,14 @@ func (r *Request) MultiGet(keys [][]byte, opts kv.ReadOptions) ([]kv.Reading, er
 	if len(readings) != len(keys) {
 		return nil, kv.Errorf(kv.CodeInternal, kv.OutcomeNone, "%d keys were answered with %d readings", len(keys), len(readings))
 	}
-	size := 0
+	size := int64(0)
 	for i := range readings {
-		size += len(readings[i].Item.GetValue())
+		n := int64(len(readings[i].Item.GetValue()))
+		if size += n; known > 0 || n > paceFree {
+			r.g.large.note(keys[i], n)
+		}
 	}
-	return readings, r.HoldAnswer(int64(size))
+	return readings, r.settlePage(held, size)
 }
 
 // Cut returns a version at which Scan and MultiGet read the ranges as one state.

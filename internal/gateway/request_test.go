@@ -108,7 +108,7 @@ func TestEndReleasesEverythingAndCounts(t *testing.T) {
 	idle := g.Figures()
 	for range 2 { // the second request needs the client's share that the first one had
 		r, err := g.begin(Info{Need: NeedKeys, Op: kv.ClientScan, Place: g.PlaceOf(conn)}, g.root)
-		if err := errors.Join(err, r.HoldBody(Body{Size: 10, Whole: 10, Declared: true}), r.OpenStream(0), r.EnterWatch()); err != nil {
+		if err := errors.Join(err, r.HoldBody(Body{Size: 10, Whole: 10, Declared: true}), r.OpenStream(), r.HoldAnswer(streamPageBytes), r.EnterWatch()); err != nil {
 			t.Fatal(err)
 		}
 		if f := g.Figures(); f.Data != 0 || f.Streams != 1 || f.Watches != 1 || f.BodyBytes != 10 || f.AnswerBytes != streamPageBytes {

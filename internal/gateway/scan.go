@@ -30,32 +30,37 @@ func (r *Request) Scan(req kv.ScanRequest, limit int64) (kv.Page, error) {
 	held, used := r.answers, int64(0)
 	defer func() { r.settlePace(allowed, used) }()
 	req.LimitBytes = int(r.takePage(allowed))
+	// A large first item exceeds the limit. If that has happened before, it needs room before it is read.
+	if known := r.g.largePages.size(req.Start); known > r.answers-held && r.mayRead(kv.Span{Start: req.Start, End: req.End}) == nil {
+		if err := r.settlePage(held, known); err != nil {
+			return kv.Page{}, err
+		}
+	}
 	page, err := r.scan(req, false)
 	if err != nil {
 		return page, err
 	}
 	used = bytesOf(&page)
+	r.g.largePages.note(req.Start, excess(used, int64(req.LimitBytes)))
 	return page, r.settlePage(held, used)
 }
 
-// OpenStream has the request count as a stream of pages. For its whole life it holds room for one page,
-// and for the buffer in which the edge encodes it.
-func (r *Request) OpenStream(bufferBytes int64) error {
+// OpenStream has the request count as a stream of pages.
+func (r *Request) OpenStream() error {
 	if !r.EnterStream() {
 		return refuse(kv.CodeOverloaded, "too many streams at this node")
 	}
-	return r.countResponse(streamPageBytes + bufferBytes)
+	return nil
 }
 
-// StreamPage reads a page of a stream or of a watch's initial state. The first one has the request's
+// StreamPage reads a page of a stream or of a watch's initial state, once there is room for it. It counts
+// among the responses in memory until the next page, or DropAnswer. The first one has the request's
 // deadline, and each further one as long again. A token that was revoked ends the stream, as does Drain.
 func (r *Request) StreamPage(req kv.ScanRequest, first bool) (kv.Page, error) {
 	if r.g.Draining() {
 		return kv.Page{}, &kv.Error{Code: kv.CodeDraining, Detail: "the node is going out of service; go on at another"}
 	}
-	r.reach(req.Start)
-	if !first {
-		r.Sent()
+	if r.DropAnswer(); !first {
 		r.Renew()
 	}
 	allowed, err := r.awaitPage(r.ctx, streamPageBytes)
@@ -63,10 +68,22 @@ func (r *Request) StreamPage(req kv.ScanRequest, first bool) (kv.Page, error) {
 		return kv.Page{}, err
 	}
 	req.LimitBytes = int(allowed)
-	page, err := r.scan(req, !first)
-	r.leaveQueue(err == nil)
-	r.settlePace(allowed, bytesOf(&page))
-	return page, err
+	used := int64(0)
+	defer func() { r.settlePace(allowed, used) }()
+	for size := max(allowed, r.g.largePages.size(req.Start)); ; size = used {
+		// A large item can make a page larger than was asked for.
+		if err := r.awaitResponse(size); err != nil {
+			return kv.Page{}, err
+		}
+		page, err := r.scan(req, !first)
+		r.leaveQueue(err == nil)
+		if used = bytesOf(&page); err == nil {
+			r.g.largePages.note(req.Start, excess(used, allowed))
+		}
+		if r.resize(used) {
+			return page, err
+		}
+	}
 }
 
 // scan reads a page if the caller may. late says that the token may have been revoked since Admit.
@@ -96,7 +113,8 @@ func (r *Request) takePage(want int64) int64 {
 		free = min(free, c.answers.free())
 	}
 	n := min(want, free/pageShare)
-	if n < pageBytesLeast || r.countResponse(n) != nil {
+	if n < pageBytesLeast || !r.resize(r.answers+n) {
+		r.g.outboxes.makeRoom(r.responseRoom(), want)
 		return min(want, pageBytesLeast)
 	}
 	return n
@@ -107,10 +125,17 @@ func (r *Request) takePage(want int64) int64 {
 func (r *Request) settlePage(held, used int64) error {
 	if more := held + used - r.answers; more > 0 {
 		return r.HoldAnswer(more)
-	} else if more < 0 {
-		r.releaseResponse(-more)
 	}
+	r.resize(held + used)
 	return nil
+}
+
+// excess returns the size of a page if it is far above its limit, otherwise 0.
+func excess(size, limit int64) int64 {
+	if size > 2*limit {
+		return size
+	}
+	return 0
 }
 
 // bytesOf returns about how many bytes a page has in a response.

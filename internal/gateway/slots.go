@@ -96,7 +96,7 @@ func (r *Request) enter() error {
 	default:
 		keys = true
 	}
-	if !b.enter() {
+	if !b.enter() && !r.g.outboxes.takeSlot(slot{node: b}) {
 		return refuse(kv.CodeOverloaded, "too many requests in flight at this node")
 	}
 	s := slot{node: b}
@@ -109,7 +109,7 @@ func (r *Request) enter() error {
 			if s.own = &p.client.data; r.info.Class == ClassSession {
 				s.own = &p.client.sessions
 			}
-			if !s.own.enter() {
+			if !s.own.enter() && !r.g.outboxes.takeSlot(slot{node: s.own}) {
 				b.leave()
 				return refuse(kv.CodeOverloaded, "too many requests in flight from this address")
 			}
@@ -135,7 +135,7 @@ func (r *Request) EnterStream() bool {
 	if r.client != nil {
 		s.own = &r.client.streams
 	}
-	if !s.enter() {
+	if !s.enter() && !r.g.outboxes.takeSlot(s) {
 		return false
 	}
 	r.stream = s
@@ -149,7 +149,7 @@ func (r *Request) EnterWatch() error {
 	if r.client != nil {
 		s.own = &r.client.watches
 	}
-	if !s.enter() {
+	if !s.enter() && !r.g.outboxes.takeSlot(s) {
 		return refuse(kv.CodeOverloaded, "too many watches at this node")
 	}
 	r.slot.leave()

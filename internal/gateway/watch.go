@@ -12,20 +12,29 @@ import (
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
-// holdRetry is how often a watch looks whether there is room for large changes.
-const holdRetry = 20 * time.Millisecond
-
 // ErrLeft ends a watch whose client has left. The edge sends no error.
 var ErrLeft = errors.New("the client has left")
 
 // Watch returns the changes of some ranges until the client leaves. A token that was revoked ends it.
+// Changes count among the responses in memory while the edge writes them, and it must not modify them.
 // The edge calls EnterWatch first. When the gateway is draining, the edge stops after the next answer,
 // which tells its client where to continue.
 func (r *Request) Watch(req kv.WatchRequest) iter.Seq2[kv.Changes, error] {
 	return func(yield func(kv.Changes, error) bool) {
 		ctx, cancel := context.WithCancel(r.life)
 		defer cancel()
-		r.watch(ctx, req)(yield)
+		for w := (countedWatch{r, req}); ; {
+			lacks := w.follow(ctx, yield)
+			if lacks == 0 {
+				return
+			}
+			// A watch holds no changes while it waits for room. It reads them again.
+			r.Renew()
+			if err := r.awaitResponse(lacks); err != nil {
+				yield(kv.Changes{}, err)
+				return
+			}
+		}
 	}
 }
 
@@ -90,28 +99,6 @@ func (r *Request) NextChanges(req kv.WatchRequest, filter Filter, wait time.Dura
 		return got, &kv.Error{Code: kv.CodeTimeout, Detail: "the watch could not begin in time; see quorate problems"}
 	}
 	return got, nil
-}
-
-// HoldChanges counts large changes among the answers that the node holds in memory, until DropAnswer.
-// Many watches may be about to write the same large value, so it waits for its turn.
-func (r *Request) HoldChanges(changes []*kvpb.Change) error {
-	n := int64(0)
-	for _, c := range changes {
-		n += int64(len(c.Item.Key) + len(c.Item.Value))
-	}
-	if n <= answerBytesSmall {
-		return nil
-	}
-	for until := time.Now().Add(r.timeout); ; {
-		if err := r.countResponse(n); err == nil || time.Now().After(until) {
-			return err
-		}
-		select {
-		case <-time.After(holdRetry):
-		case <-r.life.Done():
-			return ErrLeft
-		}
-	}
 }
 
 // Seen is what a client knows of a key. The zero value says that the key does not exist.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"runtime/debug"
 
 	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/metrics"
@@ -14,7 +15,7 @@ func (p *process) newGateway(ctx context.Context, tokens gateway.Access) (_ *gat
 		Data:       p.node.Router(),
 		Access:     tokens,
 		Level:      p.node.Level,
-		Limits:     p.config.Clients.limits(),
+		Limits:     p.config.Clients.limits(debug.SetMemoryLimit(-1)),
 		Load:       p.node.load,
 		SlowLog:    p.node.slowLog,
 		Queue:      p.node.queue,

@@ -81,9 +81,16 @@ func (c Config) hosts() []string {
 	return names
 }
 
-// limits returns the limits in the form that the gateway takes.
-func (c Clients) limits() gateway.Limits {
-	l := gateway.Limits{Connections: c.Connections}
+// limits returns the limits in the form that the gateway takes. memory is the Go runtime's limit: a small
+// one leaves less room for responses.
+func (c Clients) limits(memory int64) gateway.Limits {
+	const least = 32 << 20 // twice the largest response
+	l := gateway.Limits{
+		Connections:         c.Connections,
+		AnswerBytesInFlight: min(max(memory/8, least), kv.AnswerBytesInFlightMax),
+		RangeBytes:          min(max(memory/4, least), gateway.RangeBytesMax),
+	}
+	l.AnswerBytesPerClient = min(l.AnswerBytesInFlight/2, kv.AnswerBytesPerClientMax)
 	if c.Connections != 0 {
 		l.ConnectionsPerClient = c.Connections / 2
 	}
@@ -92,7 +99,7 @@ func (c Clients) limits() gateway.Limits {
 		l.DataPerClient, l.StreamsPerClient = kv.RequestsInFlightMax, kv.StreamsInFlightMax
 		l.WatchesPerClient = kv.WatchesInFlightMax
 		l.LargeBytesPerClient = -1
-		l.BodyBytesPerClient, l.AnswerBytesPerClient = kv.BodyBytesInFlightMax, kv.AnswerBytesInFlightMax
+		l.BodyBytesPerClient, l.AnswerBytesPerClient = kv.BodyBytesInFlightMax, l.AnswerBytesInFlight
 	}
 	return l
 }

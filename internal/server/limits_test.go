@@ -1,6 +1,7 @@
 package server
 
 import (
+	"math"
 	"slices"
 	"testing"
 
@@ -18,7 +19,7 @@ func TestLimitsOfClients(t *testing.T) {
 		{"behind a proxy", Clients{BehindProxy: true}, 0, kv.ConnectionsMax, kv.RequestsInFlightMax, kv.BodyBytesInFlightMax},
 		{"many behind a proxy", Clients{Connections: 10_000, BehindProxy: true}, 10_000, 10_000, kv.RequestsInFlightMax, kv.BodyBytesInFlightMax},
 	} {
-		l := c.clients.limits()
+		l := c.clients.limits(math.MaxInt64)
 		if int64(l.Connections) != c.connections || int64(l.ConnectionsPerClient) != c.each || int64(l.DataPerClient) != c.data || l.BodyBytesPerClient != c.put {
 			t.Errorf("%s: %+v", c.name, l)
 		}
@@ -54,6 +55,15 @@ func TestAllowedOrigins(t *testing.T) {
 		c := Clients{AllowOrigins: []string{text}}
 		if err := c.validate(); (err == nil) != (want != "") || c.origins()[0] != want {
 			t.Errorf("--allow-origin %q: %q, %v", text, c.origins(), err)
+		}
+	}
+}
+
+func TestResponsesFitASmallMemoryLimit(t *testing.T) {
+	for memory, want := range map[int64][3]int64{math.MaxInt64: {128, 32, 512}, 512 << 20: {64, 32, 128}, 64 << 20: {32, 16, 32}} {
+		l := Clients{}.limits(memory)
+		if got := [3]int64{l.AnswerBytesInFlight >> 20, l.AnswerBytesPerClient >> 20, l.RangeBytes >> 20}; got != want {
+			t.Errorf("with a limit of %d bytes: %v MiB, want %v", memory, got, want)
 		}
 	}
 }
