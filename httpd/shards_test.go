@@ -38,3 +38,15 @@ func TestSummary(t *testing.T) {
 		}
 	}
 }
+
+// TestTopIsSteady has more shards in trouble than are asked for. Small differences of load do not choose
+// among them, but a shard that stands out is listed.
+func TestTopIsSteady(t *testing.T) {
+	var shards []kv.ShardInfo
+	for i, load := range []float64{10, 11, 12, 90, 13} {
+		shards = append(shards, kv.ShardInfo{Descriptor: &kvpb.ShardDescriptor{Shard: uint64(i + 2)}, Reads: load})
+	}
+	if chosen, _ := summarize(shards, nil, 3, 2); chosen[0].Descriptor.Shard != 2 || chosen[1].Descriptor.Shard != 5 {
+		t.Errorf("chose %v", chosen)
+	}
+}

@@ -77,7 +77,7 @@ export class Graphs {
     const pointed = last && this.pointer != null ? last.time - STEP * Math.round((1 - this.pointer) * span / STEP) : null;
     const shown = pointed == null ? last : points.find(p => p.time === pointed);
     write(this.title, span < 3_600_000 ? `The last ${span / 60_000} minutes` : 'The last hour');
-    const partial = last && points.findLast(p => p.nodes < last.nodes);
+    const partial = last && points.filter(p => p.nodes < last.nodes).pop();
     const notes = [
       last ? `Figures at ${clock(pointed ?? last.time)} UTC.` : 'The first point comes within 15 s.',
       partial && `Until ${clock(partial.time)}, machines that started later are missing.`, without(this.missing),
