@@ -33,7 +33,7 @@ func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.Shar
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
 	msg := &routerpb.ForwardPropose{Shard: uint64(shard), TimeoutUs: timeLeft(ctx), Versions: p.Versions, Command: p.Data}
-	msg.Timed = r.wantsPhases(ctx)
+	msg.RequestId = r.forwardedID(ctx)
 	msg.Sender = r.senderOf(ctx, p.After != 0)
 	if p.Format >= kv.EntryFormatTransactions {
 		msg.After = proto.Uint64(uint64(p.Pack()))
@@ -52,7 +52,7 @@ func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.Shar
 func (r *Router) forwardRead(ctx context.Context, to kv.NodeID, msg *routerpb.ForwardRead, bound time.Duration) (*kvpb.ReadResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
-	msg.TimeoutUs, msg.Timed, msg.Sender = timeLeft(ctx), r.wantsPhases(ctx), r.senderOf(ctx, false)
+	msg.TimeoutUs, msg.RequestId, msg.Sender = timeLeft(ctx), r.forwardedID(ctx), r.senderOf(ctx, false)
 	req, err := proto.Marshal(msg)
 	if err != nil {
 		return nil, kv.Errorf(kv.CodeInternal, kv.OutcomeNone, "encode a read to forward: %w", err)
@@ -105,7 +105,7 @@ func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time
 	if err := proto.Unmarshal(req, &msg); err != nil {
 		return nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "forwarded command: %w", err)
 	}
-	ctx = timeForwarded(ctx, msg.Timed, arrived)
+	ctx = timeForwarded(ctx, msg.RequestId, arrived)
 	shard := kv.ShardID(msg.Shard)
 	if err := r.leadsHere(shard, kv.OutcomeNotApplied); err != nil {
 		return nil, err
@@ -116,7 +116,10 @@ func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time
 	if err != nil {
 		return nil, err
 	}
-	defer func() { ticket.Leave(err == nil) }()
+	defer func() {
+		ticket.Leave(err == nil)
+		reportFailed(ctx, r.hooks.Failed, OpWrite, shard, err)
+	}()
 	if r.check != nil {
 		if err := r.check(msg.Command, msg.Versions); err != nil {
 			return nil, err
@@ -127,7 +130,7 @@ func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time
 		p.Format = max(p.Format, kv.EntryFormatTransactions)
 	}
 	answer, err := r.proposeHere(ctx, shard, p)
-	if err == nil && msg.Timed {
+	if err == nil && msg.RequestId != "" {
 		answer = append(answerHead(ctx, len(answer)), answer...)
 	}
 	return answer, err
@@ -141,7 +144,7 @@ func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (
 	if msg.Request == nil {
 		msg.Request = &kvpb.ReadRequest{}
 	}
-	ctx = timeForwarded(ctx, msg.Timed, arrived)
+	ctx = timeForwarded(ctx, msg.RequestId, arrived)
 	shard := kv.ShardID(msg.Shard)
 	if msg.Linearizable {
 		if err := r.leadsHere(shard, kv.OutcomeNone); err != nil {
@@ -154,7 +157,10 @@ func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (
 	if err != nil {
 		return nil, err
 	}
-	defer func() { ticket.Leave(err == nil) }()
+	defer func() {
+		ticket.Leave(err == nil)
+		reportFailed(ctx, r.hooks.Failed, OpRead, shard, err)
+	}()
 	var resp *kvpb.ReadResponse
 	if msg.Linearizable {
 		resp, err = r.readHere(ctx, shard, msg.Request)

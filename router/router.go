@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/internal/proposal"
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -88,6 +89,8 @@ type Hooks struct {
 	Forwarded func(op Op, took time.Duration, err error)
 	// Handled is called after this node served a request that another node forwarded.
 	Handled func(op Op, took time.Duration, err error)
+	// Failed receives the phases of a forwarded request that has failed here.
+	Failed func(timing.Record)
 	// Shed is called when a forwarded request is refused because too many are being served.
 	Shed func(op Op)
 	// Retried is called when an attempt failed with this code and another one follows.

@@ -105,9 +105,13 @@ func bookRead(ctx context.Context, resp *kvpb.ReadResponse) {
 	t.Share(timing.Deleted, float64(skipped)/float64(skipped+stepsPerItem*(int64(len(resp.Items))+resp.Count)), timing.Read)
 }
 
-// wantsPhases reports whether a forwarded request asks the other node for its phases.
-func (r *Router) wantsPhases(ctx context.Context) bool {
-	return timing.From(ctx) != nil && r.level() >= kv.Level4
+// forwardedID returns the request id with which a forwarded request asks the other node for its phases, "" if
+// it does not.
+func (r *Router) forwardedID(ctx context.Context) string {
+	if r.level() < kv.Level4 {
+		return ""
+	}
+	return timing.From(ctx).ID()
 }
 
 // phasesTag begins an answer that has the phases of the node that served it (see router.proto).
@@ -115,13 +119,27 @@ var phasesTag = protowire.AppendTag(nil, 2047, protowire.BytesType)
 
 // timeForwarded returns the context of a forwarded request that is about to be served. It has a timeline if
 // the sender has asked for one.
-func timeForwarded(ctx context.Context, asked bool, arrived time.Time) context.Context {
-	if !asked {
+func timeForwarded(ctx context.Context, id string, arrived time.Time) context.Context {
+	if id == "" {
 		return ctx
 	}
-	t := timing.Start(ctx, arrived)
+	t := timing.Start(ctx, id, arrived)
 	t.Lap(timing.Admission)
 	return t
+}
+
+// reportFailed passes on the phases of a forwarded request that has failed: an error cannot carry them, and its
+// sender may have stopped waiting. The sender books a refusal by itself.
+func reportFailed(ctx context.Context, hook func(timing.Record), op Op, shard kv.ShardID, err error) {
+	t := timing.From(ctx)
+	if err == nil || t == nil || hook == nil || kv.CodeOf(err) == kv.CodeOverloaded {
+		return
+	}
+	record := timing.Record{Op: kv.ClientOp(op), Code: kv.CodeOf(err)}
+	t.Lap(timing.Forward)
+	t.Finish(&record)
+	record.Started, record.Shard = time.Now().Add(-record.Duration), shard
+	hook(record)
 }
 
 // answerHead returns the beginning of the answer to a forwarded request, with room for size more bytes. It

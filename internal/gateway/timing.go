@@ -32,7 +32,7 @@ type timed struct {
 func (r *Request) startTimeline() {
 	if r.info.Op != "" {
 		r.arrived = r.info.Started.Add(-r.info.Queued)
-		r.timeline = timing.Start(r.life, r.arrived)
+		r.timeline = timing.Start(r.life, r.info.ID, r.arrived)
 		r.life = r.timeline
 	}
 }
@@ -94,7 +94,7 @@ func (r *Request) report(code kv.Code, took time.Duration) (slow bool) {
 		return false
 	}
 	record := timing.Record{
-		ID: r.info.ID, TraceID: r.info.Parent.TraceID(), Started: r.arrived, Op: r.info.Op,
+		TraceID: r.info.Parent.TraceID(), Started: r.arrived, Op: r.info.Op,
 		Key: r.key[:min(len(r.key), kv.KeyBytesMax)], Code: code,
 	}
 	if t := r.Token(); t != nil {

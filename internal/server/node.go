@@ -156,7 +156,7 @@ func (n *Node) open(ctx context.Context) error {
 		Now:     n.world.Now,
 		Check:   store.CheckCommand,
 		Logger:  n.log,
-		Hooks:   n.world.Hooks.Router,
+		Hooks:   n.routerHooks(),
 		Level:   n.Level,
 		Queue:   n.queue,
 

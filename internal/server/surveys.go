@@ -7,6 +7,7 @@ import (
 	"github.com/quorate-db/quorate/internal/slowlog"
 	"github.com/quorate-db/quorate/internal/survey"
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/router"
 )
 
 // surveys holds what a node keeps for itself, and shows to the other nodes on request.
@@ -25,6 +26,13 @@ func (n *Node) openSurveys() {
 	n.load = newClusterLoad(n)
 	n.slowLog = slowlog.New(n.survey, func() time.Duration { return time.Duration(n.machine.State().Config().SlowThreshold) }, n.log)
 	n.debugging = newDebugging(n.survey, n.world.Metrics)
+}
+
+// routerHooks adds the slow log to the world's hooks.
+func (n *Node) routerHooks() router.Hooks {
+	hooks := n.world.Hooks.Router
+	hooks.Failed = n.slowLog.AddAttempt
+	return hooks
 }
 
 // SlowLog returns the node's slow requests, for its gateway.

@@ -66,12 +66,21 @@ func (l *Log) Add(r timing.Record) {
 			attrs = append(attrs, name, value)
 		}
 	}
+	optional(r.Attempt, "forwarded", true)
 	optional(r.Shard != 0, "shard", r.Shard)
 	optional(r.Token != "", "token", r.Token)
 	optional(r.Code != "", "code", string(r.Code))
 	optional(r.TraceID != "", "trace_id", r.TraceID)
 	optional(unlogged > 0, "unlogged", unlogged)
 	l.logger.Info("slow request", attrs...)
+}
+
+// AddAttempt is Add for a forwarded attempt that has failed at this node, if it was slow.
+func (l *Log) AddAttempt(r timing.Record) {
+	if threshold := l.threshold(); threshold > 0 && r.Duration >= threshold {
+		r.Attempt = true
+		l.Add(r)
+	}
 }
 
 // keep stores a request. It reports whether to log it, and how many before it were not logged.
@@ -92,13 +101,17 @@ func (l *Log) keep(r *timing.Record) (logged bool, unlogged int) {
 	return true, unlogged
 }
 
-// own returns the requests of this node that match a query, the latest to end first.
+// own returns the requests of this node that match a query, the latest to end first, and all of its attempts.
 func (l *Log) own(_ context.Context, q timing.Query) (found []timing.Record, _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for i := len(l.records) - 1; i >= 0 && (q.Limit <= 0 || len(found) < q.Limit); i-- {
-		if r := &l.records[(l.oldest+i)%len(l.records)]; q.Matches(r) {
+	requests := 0
+	for i := len(l.records) - 1; i >= 0; i-- {
+		switch r := &l.records[(l.oldest+i)%len(l.records)]; {
+		case r.Attempt:
 			found = append(found, *r)
+		case q.Matches(r) && (q.Limit <= 0 || requests < q.Limit):
+			found, requests = append(found, *r), requests+1
 		}
 	}
 	return found, nil
@@ -115,9 +128,12 @@ func (l *Log) List(ctx context.Context, q timing.Query, show func(*timing.Record
 	if show != nil {
 		ask.Limit = 0 // the newest may all be hidden
 	}
-	list.Missing = l.all.AskAll(ctx, q.Node, ask, func(node kv.NodeInfo, records []timing.Record) {
+	attempts := map[string][]timing.Record{} // by the id of their request
+	list.Missing = l.all.AskAll(ctx, 0, ask, func(node kv.NodeInfo, records []timing.Record) {
 		for _, r := range records {
-			if r.Node = node.ID; show == nil || show(&r) {
+			if r.Node = node.ID; r.Attempt {
+				attempts[r.ID] = append(attempts[r.ID], r)
+			} else if (q.Node == 0 || q.Node == r.Node) && (show == nil || show(&r)) {
 				list.Requests = append(list.Requests, r)
 			}
 		}
@@ -128,5 +144,13 @@ func (l *Log) List(ctx context.Context, q timing.Query, show func(*timing.Record
 			list.Requests = list.Requests[:min(len(list.Requests), q.Limit)]
 		}
 	})
+	if q.Node != 0 {
+		list.Missing = slices.DeleteFunc(list.Missing, func(m kv.MissingNode) bool { return m.Node != q.Node })
+	}
+	for i := range list.Requests {
+		for _, attempt := range attempts[list.Requests[i].ID] {
+			list.Requests[i].Explain(&attempt)
+		}
+	}
 	return list
 }

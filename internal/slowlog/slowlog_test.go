@@ -55,6 +55,19 @@ func TestMemoryAndLinesAreBounded(t *testing.T) {
 	})
 }
 
+func TestFailedAttemptExplainsItsRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		logs, _ := start(t)
+		logs[0].Add(timing.Record{ID: "a", ServedBy: 1, Phases: timing.Phases{timing.Unanswered: time.Second, timing.Leader: 2 * time.Second}})
+		logs[1].AddAttempt(timing.Record{ID: "a", Duration: 2 * time.Second, Phases: timing.Phases{timing.Sync: 2 * time.Second}})
+		logs[1].AddAttempt(timing.Record{ID: "a", Duration: time.Millisecond, Phases: timing.Phases{timing.Read: time.Millisecond}})
+		got := logs[0].List(t.Context(), timing.Query{Node: 1, Limit: 1}, nil).Requests
+		if len(got) != 1 || got[0].ServedBy != 2 || got[0].Phases != (timing.Phases{timing.Sync: 2 * time.Second, timing.Leader: time.Second}) {
+			t.Errorf("%+v", got)
+		}
+	})
+}
+
 func TestListMergesNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		logs, _ := start(t)

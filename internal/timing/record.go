@@ -58,15 +58,36 @@ type Record struct {
 	ServedBy  kv.NodeID     `json:"served_by,omitempty"`
 	Code      kv.Code       `json:"code,omitempty"` // of the error
 	Phases    Phases        `json:"phases"`
+	// Attempt marks a forwarded attempt that failed, as the node that it was forwarded to saw it. The
+	// request's own node got no phases from it.
+	Attempt bool `json:"attempt,omitempty"`
 }
 
 // Finish ends the last lap, and fills in what the timeline knows of a request.
 func (t *Timeline) Finish(r *Record) {
 	t.Lap(Respond)
 	r.Phases, r.Shard, r.ServedBy = t.Phases(), kv.ShardID(t.shard.Load()), kv.NodeID(t.node.Load())
-	r.Duration = r.Phases.Total()
+	r.ID, r.Duration = t.id, r.Phases.Total()
 	if key := t.locked.Load(); key != nil && r.Phases.Longest() == Lock {
 		r.Key = *key
+	}
+}
+
+// Explain adds what a failed attempt knows: the time in which the request had no answer, or looked for
+// another leader, was spent on the attempt's phases. That is how a slow disk shows whose node has handed its
+// shards over.
+func (r *Record) Explain(attempt *Record) {
+	for p, d := range attempt.Phases.All() {
+		for _, from := range [...]Phase{Unanswered, Leader} {
+			if moved := min(d, r.Phases[from]); p != Leader {
+				r.Phases[from] -= moved
+				r.Phases[p] += moved
+				d -= moved
+			}
+		}
+	}
+	if longest := r.Phases.Longest(); longest == attempt.Phases.Longest() {
+		r.Shard, r.ServedBy = attempt.Shard, attempt.Node
 	}
 }
 

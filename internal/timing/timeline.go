@@ -22,19 +22,22 @@ func Now() time.Duration { return time.Since(epoch) }
 // concurrent use. Apart from those of context.Context, the methods of a nil Timeline do nothing.
 type Timeline struct {
 	context.Context
+	id     string
 	lap    atomic.Int64 // Now at the previous lap
 	phases [phaseCount]atomic.Int64
 
-	shard, node atomic.Uint64
-	locked      atomic.Pointer[[]byte]
+	attemptEnded, attemptLongest atomic.Int64
+	shard, node                  atomic.Uint64 // of the longest attempt
+	locked                       atomic.Pointer[[]byte]
 }
 
 type contextKey struct{}
 
 // Start returns the timeline of a request that arrived at the given time.
-func Start(ctx context.Context, arrived time.Time) *Timeline {
-	t := &Timeline{Context: ctx}
+func Start(ctx context.Context, id string, arrived time.Time) *Timeline {
+	t := &Timeline{Context: ctx, id: id}
 	t.lap.Store(int64(arrived.Sub(epoch)))
+	t.attemptEnded.Store(t.lap.Load())
 	return t
 }
 
@@ -55,6 +58,14 @@ func (t *Timeline) Value(key any) any {
 		return t
 	}
 	return t.Context.Value(key)
+}
+
+// ID returns the id of the request, "" for a nil Timeline.
+func (t *Timeline) ID() string {
+	if t == nil {
+		return ""
+	}
+	return t.id
 }
 
 // advance ends a lap and returns its duration.
@@ -149,10 +160,14 @@ func (t *Timeline) move(from Phase, keep time.Duration, to Phase) {
 	}
 }
 
-// Served notes the shard and the node of an attempt. The latest call counts, which for parallel parts
-// is the slowest one.
+// Served notes the end of an attempt at a shard and a node. The attempt that took longest counts.
 func (t *Timeline) Served(shard kv.ShardID, node kv.NodeID) {
-	if t != nil {
+	if t == nil {
+		return
+	}
+	now := int64(Now())
+	if took := now - t.attemptEnded.Swap(now); took >= t.attemptLongest.Load() {
+		t.attemptLongest.Store(took)
 		t.shard.Store(uint64(shard))
 		t.node.Store(uint64(node))
 	}

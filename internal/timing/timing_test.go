@@ -15,7 +15,7 @@ const ms = time.Millisecond
 
 func TestPhasesAddUpToTheDuration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(Start(t.Context(), time.Now()))
+		ctx, cancel := context.WithCancel(Start(t.Context(), "id", time.Now()))
 		defer cancel()
 		line := From(ctx)
 		var parts sync.WaitGroup
@@ -54,7 +54,7 @@ func TestPhasesAddUpToTheDuration(t *testing.T) {
 }
 
 func TestLapsDoNotAllocate(t *testing.T) {
-	ctx := context.Context(Start(t.Context(), time.Now()))
+	ctx := context.Context(Start(t.Context(), "id", time.Now()))
 	if n := testing.AllocsPerRun(10, func() {
 		From(ctx).Lap(Read)
 		From(ctx).Split(Now(), &Phases{Sync: 1}, Forward)
@@ -123,5 +123,18 @@ func TestTraceID(t *testing.T) {
 		if got := (Parent{TraceParent: text}).TraceID(); got != want {
 			t.Errorf("%q: got %q", text, got)
 		}
+	}
+}
+
+// BenchmarkRequest does all that a linearizable read does to its timeline.
+func BenchmarkRequest(b *testing.B) {
+	arrived := time.Now()
+	b.ReportAllocs()
+	for b.Loop() {
+		ctx := context.Context(Start(b.Context(), NewID(), arrived))
+		for _, p := range [...]Phase{Admission, Receive, Confirm, Read} {
+			From(ctx).Lap(p)
+		}
+		From(ctx).Served(2, 3)
 	}
 }

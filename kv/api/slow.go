@@ -26,7 +26,7 @@ type SlowRequest struct {
 	Shard        kv.ShardID `json:"shard,omitempty"`
 	Node         string     `json:"node"` // that received it
 	NodeName     string     `json:"node_name"`
-	ServedBy     string     `json:"served_by,omitempty"` // the node whose replica was asked last
+	ServedBy     string     `json:"served_by,omitempty"` // the node that it waited for longest
 	ServedByName string     `json:"served_by_name,omitempty"`
 	Code         string     `json:"code,omitempty"` // of the problem; "" = a success
 	Phase        string     `json:"phase"`          // the name of the longest phase

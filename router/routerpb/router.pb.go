@@ -10,7 +10,7 @@
 // Both messages mark a forwarded request: the receiver answers from its own replicas and never
 // forwards it again.
 //
-// With timed, the answer begins with field 2047, of the type bytes: where the request's time went on the
+// With request_id, the answer begins with field 2047, of the type bytes: where the request's time went on the
 // receiver, as timing.Phases.Append encodes it.
 
 package routerpb
@@ -39,7 +39,7 @@ type ForwardRead struct {
 	Linearizable   bool                   `protobuf:"varint,3,opt,name=linearizable,proto3" json:"linearizable,omitempty"`                             // only the leader, after a read index
 	MaxStalenessUs uint64                 `protobuf:"varint,4,opt,name=max_staleness_us,json=maxStalenessUs,proto3" json:"max_staleness_us,omitempty"` // not linearizable: bound of the last contact with the leader; 0 = any
 	Request        *kvpb.ReadRequest      `protobuf:"bytes,5,opt,name=request,proto3" json:"request,omitempty"`
-	Timed          bool                   `protobuf:"varint,15,opt,name=timed,proto3" json:"timed,omitempty"` // from level 4 on
+	RequestId      string                 `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // of the client's request; from level 4 on
 	Sender         *Sender                `protobuf:"bytes,9,opt,name=sender,proto3" json:"sender,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -110,11 +110,11 @@ func (x *ForwardRead) GetRequest() *kvpb.ReadRequest {
 	return nil
 }
 
-func (x *ForwardRead) GetTimed() bool {
+func (x *ForwardRead) GetRequestId() string {
 	if x != nil {
-		return x.Timed
+		return x.RequestId
 	}
-	return false
+	return ""
 }
 
 func (x *ForwardRead) GetSender() *Sender {
@@ -135,7 +135,7 @@ type ForwardPropose struct {
 	After *uint64 `protobuf:"fixed64,5,opt,name=after,proto3,oneof" json:"after,omitempty"`
 	// The kv.EntryFormat that the command needs, from 3 on. 0 = 2 if after is present, otherwise 1.
 	Format        uint32  `protobuf:"varint,6,opt,name=format,proto3" json:"format,omitempty"`
-	Timed         bool    `protobuf:"varint,15,opt,name=timed,proto3" json:"timed,omitempty"` // from level 4 on
+	RequestId     string  `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // of the client's request; from level 4 on
 	Sender        *Sender `protobuf:"bytes,9,opt,name=sender,proto3" json:"sender,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -213,11 +213,11 @@ func (x *ForwardPropose) GetFormat() uint32 {
 	return 0
 }
 
-func (x *ForwardPropose) GetTimed() bool {
+func (x *ForwardPropose) GetRequestId() string {
 	if x != nil {
-		return x.Timed
+		return x.RequestId
 	}
-	return false
+	return ""
 }
 
 func (x *ForwardPropose) GetSender() *Sender {
@@ -480,16 +480,17 @@ var File_router_routerpb_router_proto protoreflect.FileDescriptor
 
 const file_router_routerpb_router_proto_rawDesc = "" +
 	"\n" +
-	"\x1crouter/routerpb/router.proto\x12\x0equorate.router\x1a\x10kv/kvpb/kv.proto\"\x89\x02\n" +
+	"\x1crouter/routerpb/router.proto\x12\x0equorate.router\x1a\x10kv/kvpb/kv.proto\"\x92\x02\n" +
 	"\vForwardRead\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
 	"\n" +
 	"timeout_us\x18\x02 \x01(\x04R\ttimeoutUs\x12\"\n" +
 	"\flinearizable\x18\x03 \x01(\bR\flinearizable\x12(\n" +
 	"\x10max_staleness_us\x18\x04 \x01(\x04R\x0emaxStalenessUs\x121\n" +
-	"\arequest\x18\x05 \x01(\v2\x17.quorate.kv.ReadRequestR\arequest\x12\x14\n" +
-	"\x05timed\x18\x0f \x01(\bR\x05timed\x12.\n" +
-	"\x06sender\x18\t \x01(\v2\x16.quorate.router.SenderR\x06sender\"\xfe\x01\n" +
+	"\arequest\x18\x05 \x01(\v2\x17.quorate.kv.ReadRequestR\arequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x0f \x01(\tR\trequestId\x12.\n" +
+	"\x06sender\x18\t \x01(\v2\x16.quorate.router.SenderR\x06sender\"\x87\x02\n" +
 	"\x0eForwardPropose\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
 	"\n" +
@@ -497,8 +498,9 @@ const file_router_routerpb_router_proto_rawDesc = "" +
 	"\bversions\x18\x03 \x01(\rR\bversions\x12\x18\n" +
 	"\acommand\x18\x04 \x01(\fR\acommand\x12\x19\n" +
 	"\x05after\x18\x05 \x01(\x06H\x00R\x05after\x88\x01\x01\x12\x16\n" +
-	"\x06format\x18\x06 \x01(\rR\x06format\x12\x14\n" +
-	"\x05timed\x18\x0f \x01(\bR\x05timed\x12.\n" +
+	"\x06format\x18\x06 \x01(\rR\x06format\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x0f \x01(\tR\trequestId\x12.\n" +
 	"\x06sender\x18\t \x01(\v2\x16.quorate.router.SenderR\x06senderB\b\n" +
 	"\x06_after\"h\n" +
 	"\x06Sender\x12\x12\n" +

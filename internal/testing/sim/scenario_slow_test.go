@@ -85,6 +85,16 @@ func slowByDisk(s *stage) {
 			s.watch.violation("the request does not name its key, shard and leader: %+v", r)
 		}
 	}
+	// This is so slow that the node hands its shard over. The cause is still its disk.
+	leader.SlowDisk(0)
+	s.rest()
+	leader, others = s.leader()
+	leader.SlowDisk(1400 * time.Millisecond)
+	for _, r := range s.wantCause(others[0], timing.Sync, 3, s.putThroughAll) {
+		if r.ServedBy != leader.ID() {
+			s.watch.violation("the request does not name the node with the slow disk: %+v", r)
+		}
+	}
 }
 
 func slowByFollowers(s *stage) {
@@ -126,6 +136,7 @@ func slowByHotKey(s *stage) {
 	}
 }
 
+// slowByOverload: virtual time knows no lack of CPU time, so the node here has few places for requests.
 func slowByOverload(s *stage) {
 	s.rest()
 	leader, others := s.leader()
