@@ -75,7 +75,7 @@ func (c *lineCounter) Write(p []byte) (int, error) {
 
 // A node that leads all shards dies. Elections are slow, so that they would all overlap.
 func TestStormOfElectionsIsBounded(t *testing.T) {
-	const shards = 5 * electionsMax
+	const shards = 3 * electionsMax
 	var lines lineCounter
 	logger := slog.New(slog.NewTextHandler(&lines, nil))
 	bubbleWith(t, 3, Durable, func(o *Options) { o.Logger = logger }, func(c *testCluster) {

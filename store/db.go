@@ -373,15 +373,15 @@ func (db *DB) Flush() error {
 	frozen := map[*Replica]uint64{}
 	db.mu.Lock()
 	for _, r := range db.replicas {
-		frozen[r] = r.current.Load().frozen.index
+		if index := r.current.Load().frozen.index; index != 0 {
+			frozen[r] = index
+		}
 	}
 	db.mu.Unlock()
 	err := db.eng.Flush()
 	if err == nil {
 		for r, index := range frozen {
-			if index != 0 {
-				r.frozenOnDisk.Store(index)
-			}
+			r.frozenOnDisk.Store(index)
 		}
 	}
 	return err
