@@ -109,7 +109,7 @@ func (x *exchange) drainBody() {
 		return
 	}
 	rc := http.NewResponseController(x.w)
-	if rc.Flush() != nil {
+	if rc.Flush() != nil || x.code == kv.CodeOverloaded && x.s.gateway.Starved() {
 		return
 	}
 	end := time.Now().Add(drainWait)

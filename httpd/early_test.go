@@ -19,7 +19,7 @@ import (
 func crowded(t *testing.T, test func(t *testing.T, send func(*http.Request) *httptest.ResponseRecorder, infos *[]RequestInfo)) {
 	synctest.Test(t, func(t *testing.T) {
 		var infos []RequestInfo
-		queue := admission.New()
+		queue := admission.New(nil)
 		defer queue.Close()
 		s := New(Options{
 			Cluster: &fakeCluster{}, Health: &fakeHealth{}, Gateway: gateway.New(gateway.Options{Data: newFakeData(), Queue: queue}),

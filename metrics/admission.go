@@ -8,13 +8,15 @@ import (
 
 func admissionReadings() []reading[Snapshot] {
 	readings := []reading[Snapshot]{
-		gaugeOf("quorate_admission_limit", "Work that may run at once, counted in small requests. The node adjusts it to its load.",
+		gaugeOf("quorate_admission_limit",
+			"Work of the node's clients that may run at once, counted in small requests; forwarded work may be twice that.",
 			func(s *Snapshot) float64 { return float64(s.Admission.Limit) }),
 		gaugeOf("quorate_admission_running", "Work that runs, counted in small requests.",
 			func(s *Snapshot) float64 { return float64(s.Admission.Running) }),
 		gaugeOf("quorate_admission_waiting", "Requests that wait for their turn.",
 			func(s *Snapshot) float64 { return float64(s.Admission.Waiting) }),
-		gaugeOf("quorate_admission_scheduler_delay_seconds", "Recent average time that work waits for a processor; 0 while few requests run.",
+		gaugeOf("quorate_admission_scheduler_delay_seconds",
+			"Recent average time that work waits for a processor; 0 while few requests run.",
 			func(s *Snapshot) float64 { return s.Admission.Delay.Seconds() }),
 		gaugeOf("quorate_admission_overloaded", "1 while the node has more requests than it can serve.",
 			func(s *Snapshot) float64 { return asNumber(s.Admission.Overload != nil) }),

@@ -60,12 +60,14 @@ type Options struct {
 	Room func() error
 	// Reserve, if not nil, takes some entries although Room returns an error.
 	Reserve Reserve
-	// Scale has what a node needs for many shards, and for large ones. Its zero value works.
+	// Scale has what a node needs for many shards, large ones, and overload. Its zero value works.
 	Scale struct {
 		// MaySleep reports whether idle shards may sleep (R19), which all nodes must know. It must be cheap.
 		MaySleep func() bool
 		// Resume lets interrupted transfers of a state continue. Without it they begin again.
 		Resume staging.Resume
+		// Delay returns how long goroutines have lately waited for a processor. It must be cheap.
+		Delay func() time.Duration
 	}
 	Logger *slog.Logger
 	Hooks  Hooks

@@ -137,7 +137,8 @@ type voterAnswer struct {
 func (h *Host) judgeDisk() {
 	answers := h.askOtherVoters()
 	own, suspect := h.disk.latency()
-	fast := func(a voterAnswer) bool { return a.known && a.disk > 0 && a.disk*slowFactor <= own }
+	late := h.lateness()
+	fast := func(a voterAnswer) bool { return a.known && a.disk > 0 && a.disk*slowFactor <= own-late }
 	nodes := map[kv.NodeID]bool{}
 	for _, voters := range answers {
 		for _, a := range voters {

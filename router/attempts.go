@@ -141,6 +141,9 @@ func (a *attempts) timeout() time.Duration {
 // attempt, or the request's final error.
 func (a *attempts) again(ctx context.Context, cause error) error {
 	e := a.note(cause)
+	if e.Code == kv.CodeOverloaded && a.asked != 0 && a.asked != a.r.self {
+		a.r.queue.Lacks(admission.LackPeers)
+	}
 	if sender, _ := admission.SenderOf(ctx); sender.Waits() {
 		a.patient = true
 	}

@@ -18,6 +18,7 @@
 //	queue.go    entering, waiting and leaving
 //	flow.go     whose turn it is
 //	limit.go    how much runs at once
+//	sample.go   the timer that measures the load
 //	sender.go   who a request is from, and what it costs
 //	status.go   figures, and who sends most
 package admission

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"container/list"
+	"maps"
 	"strconv"
 	"time"
 )
@@ -9,11 +10,34 @@ import (
 const (
 	// quietFor is how long a flow may have requests waiting without a break, and still count as quiet.
 	quietFor = 100 * time.Millisecond
-	// shedFor is how long a flow sheds load after one of its requests has left unserved.
-	shedFor = 2 * time.Second
-	// staleAfter is the wait of an impatient request from which newer ones go first.
-	staleAfter = 2 * WaitMax / 3
+	// shedFor is how long a sender sheds load after one of its requests has gone unserved.
+	shedFor = 4 * time.Second
+	// sheddersMax bounds the senders of which a line remembers that.
+	sheddersMax = 8192
+	// sheddersMany is from how many of them on the clients of other senders are expected to leave, too.
+	sheddersMany = 3
 )
+
+// shedders are the senders that send more than can be served before their clients leave, each with the time
+// until which that is assumed.
+type shedders map[Sender]time.Time
+
+func (s shedders) has(sender Sender, now time.Time) bool { return now.Before(s[sender]) }
+
+// impatient reports whether a sender's client is likely to leave if it has to wait for long.
+func (s shedders) impatient(sender Sender, now time.Time) bool {
+	return len(s) >= sheddersMany || s.has(sender, now)
+}
+
+func (s shedders) add(sender Sender, now time.Time) {
+	if len(s) < sheddersMax || s.has(sender, now) {
+		s[sender] = now.Add(shedFor)
+	}
+}
+
+func (s shedders) prune(now time.Time) {
+	maps.DeleteFunc(s, func(_ Sender, until time.Time) bool { return now.After(until) })
+}
 
 // flow holds the waiting requests that have something in common. Flows form a tree: by lane, token,
 // keyspace and address. The children of a flow take turns, in proportion to the cost of their requests
@@ -33,29 +57,38 @@ type flow struct {
 	quiet, busy list.List // of *flow
 	busyNext    bool
 
-	waiters   list.List // of *waiter, the oldest first; only in a leaf
-	shedUntil time.Time
+	// Only in a leaf:
+	waiters list.List // of *waiter, the oldest first
+	sheds   bool      // as its sender did when the newest request arrived
 }
 
 // waiter is a request in a flow.
 type waiter struct {
-	cost      int
-	since     time.Time
-	impatient bool // it is refused if it waits for long
-	flow      *flow
-	at        *list.Element // nil once it has left the flow
-	epoch     uint64        // in which it was admitted
-	ready     chan struct{} // gets one when it is admitted
-	timer     *time.Timer
+	cost    int
+	staleAt time.Time // when it is about to be refused or given up; zero = never
+	flow    *flow
+	at      *list.Element // nil once it has left the flow
+	epoch   uint64        // in which it was admitted
+	ready   chan struct{} // gets one when it is admitted
+	timer   *time.Timer
+}
+
+// stale reports whether an element of a leaf is a request that is about to be refused or given up.
+func stale(e *list.Element, now time.Time) bool {
+	return e != nil && !e.Value.(*waiter).staleAt.IsZero() && now.After(e.Value.(*waiter).staleAt)
 }
 
 // add puts a request into the tree whose root is f.
-func (f *flow) add(s Sender, w *waiter, now time.Time) {
+func (f *flow) add(s Sender, sheds bool, w *waiter, now time.Time) {
 	for _, name := range [...]string{strconv.Itoa(int(s.Lane)), s.Token, s.Keyspace, s.Address} {
 		child := f.children[name]
 		if child == nil {
 			child = &flow{parent: f, name: name, since: now}
-			child.moveTo(&f.quiet)
+			if sheds {
+				child.moveTo(&f.busy)
+			} else {
+				child.moveTo(&f.quiet)
+			}
 			if f.children == nil {
 				f.children = map[string]*flow{}
 			}
@@ -63,7 +96,7 @@ func (f *flow) add(s Sender, w *waiter, now time.Time) {
 		}
 		f = child
 	}
-	w.flow, w.at = f, f.waiters.PushBack(w)
+	f.sheds, w.flow, w.at = sheds, f, f.waiters.PushBack(w)
 }
 
 func (f *flow) moveTo(ring *list.List) {
@@ -88,38 +121,36 @@ func (w *waiter) remove() {
 	}
 }
 
-// sheds reports whether more requests arrive in a leaf than can be served before their clients leave.
-func (f *flow) sheds(now time.Time) bool { return now.Before(f.shedUntil) }
-
 // next returns the request whose turn it is, and charges its flows. The flow must not be empty.
 //
-// A leaf serves its oldest request, unless it sheds load or is about to. Then some will go unserved anyway, and the
-// newest is the most likely to have a client that still waits.
+// A leaf serves its oldest request, unless it sheds load or is about to. Then some will go unserved anyway,
+// and the newest is the most likely to have a client that still waits. The same holds among many leaves.
 func (f *flow) next(now time.Time) *waiter {
 	if f.waiters.Len() > 0 {
-		oldest := f.waiters.Front().Value.(*waiter)
-		if f.sheds(now) || oldest.impatient && now.Sub(oldest.since) > staleAfter {
+		if f.sheds || stale(f.waiters.Front(), now) {
 			return f.waiters.Back().Value.(*waiter)
 		}
-		return oldest
+		return f.waiters.Front().Value.(*waiter)
 	}
-	for {
-		ring := &f.quiet
-		if f.quiet.Len() == 0 || f.busyNext && f.busy.Len() > 0 {
-			ring = &f.busy
-		}
-		f.busyNext = ring == &f.quiet
-		child := ring.Front().Value.(*flow)
-		if now.Sub(child.since) > quietFor {
-			ring = &f.busy
-		}
-		child.moveTo(ring)
-		if child.debt > 0 && len(f.children) > 1 {
+	ring := &f.quiet
+	if f.quiet.Len() == 0 || f.busyNext && f.busy.Len() > 0 {
+		ring = &f.busy
+	}
+	child := ring.Front().Value.(*flow)
+	switch {
+	case stale(child.waiters.Back(), now):
+		child = ring.Back().Value.(*flow)
+	case ring == &f.busy:
+		for ; child.debt > 0 && ring.Len() > 1; child = ring.Front().Value.(*flow) {
 			child.debt--
-			continue
+			child.moveTo(ring)
 		}
-		w := child.next(now)
-		child.debt = w.cost - 1
-		return w
 	}
+	if f.busyNext = ring == &f.quiet; now.Sub(child.since) > quietFor {
+		ring = &f.busy
+	}
+	child.moveTo(ring)
+	w := child.next(now)
+	child.debt = w.cost - 1
+	return w
 }

@@ -18,8 +18,8 @@ const (
 	delayMax = 200 * time.Millisecond
 	// smoothing is the time over which the delay is averaged.
 	smoothing = 250 * time.Millisecond
-	// backlogKept is how long a backlog of writes counts after it was reported.
-	backlogKept = time.Second
+	// lackKept is how long a lack counts after it was reported.
+	lackKept = time.Second
 	// forgetAfter is how long a limit is kept that no request has had to wait for.
 	forgetAfter = 10 * time.Second
 
@@ -28,18 +28,30 @@ const (
 	limitMax          = 1 << 16
 )
 
+// Lack is what a saturated node is short of.
+type Lack int
+
+// The lacks.
+const (
+	LackCPU   Lack = iota
+	LackLog        // writes arrive faster than one of its shards can log them
+	LackPeers      // nodes that it forwards requests to refuse them
+)
+
 // limiter finds the cost that may run at once.
 //
 // Slow requests alone do not lower the limit: they may wait for a distant majority, or for an election.
-// It falls if the node is saturated too, which means that goroutines wait for a processor, or writes
-// for a place in a log.
+// It falls if the node is saturated too, which means that goroutines wait for a processor, writes
+// for a place in a log, or forwarded requests for another node.
 type limiter struct {
 	limit, least, first float64
 
-	delay     time.Duration // the average
-	sampled   time.Time
-	backlogAt time.Time
-	usedAt    time.Time // when a request last had to wait
+	delay    time.Duration // the average
+	sampled  time.Time
+	reported time.Time // when the last other lack was
+	other    Lack
+	cutAt    time.Time // when the limit was last lowered, or a lack reported
+	usedAt   time.Time // when a request last had to wait
 
 	period
 }
@@ -77,9 +89,19 @@ func (l *limiter) finish(took time.Duration) {
 	l.took += min(took, 4*latencyTarget)
 }
 
-func (l *limiter) backlogged(now time.Time) bool { return now.Sub(l.backlogAt) < backlogKept }
+func (l *limiter) report(what Lack, now time.Time) { l.other, l.reported, l.cutAt = what, now, now }
 
-func (l *limiter) saturated(now time.Time) bool { return l.delay > delayBusy || l.backlogged(now) }
+func (l *limiter) saturated(now time.Time) bool {
+	return l.delay > delayBusy || now.Sub(l.reported) < lackKept
+}
+
+// lack returns what a saturated node is shortest of.
+func (l *limiter) lack(now time.Time) Lack {
+	if l.delay > 4*delayBusy || now.Sub(l.reported) >= lackKept {
+		return LackCPU
+	}
+	return l.other
+}
 
 // sample takes a measurement of the scheduler's delay, and adjusts the limit. It reports whether the
 // limit is growing fast, so that the next sample should follow soon.
@@ -91,22 +113,23 @@ func (l *limiter) sample(now time.Time, delay time.Duration, waiting bool) (grow
 		l.usedAt = now
 	}
 	mean := l.took / time.Duration(max(l.finished, 1))
+	careful := now.Sub(l.cutAt) < forgetAfter || l.saturated(now)
 	switch {
 	case delay > 2*delayMax:
-		l.lower(0.7)
-	case waiting && delay < delayIdle && l.delay < delayIdle && !l.backlogged(now):
+		l.lower(now, 0.7)
+	case waiting && delay < delayIdle && l.delay < delayIdle && !careful:
 		l.limit *= 2
 		growing = true
 	case now.Sub(l.began) < mean:
 		return false // the last change has not shown its effect yet
 	case l.delay > delayMax:
-		l.lower(0.8)
+		l.lower(now, 0.8)
 	case mean > latencyTarget && l.saturated(now):
-		l.lower(math.Sqrt(float64(latencyTarget) / float64(mean)))
+		l.lower(now, math.Sqrt(float64(latencyTarget)/float64(mean)))
 	case !l.waited:
 		l.forget(now)
 	case l.finished == 0 || mean > latencyTarget:
-		if now.Sub(l.began) < latencyTarget && l.saturated(now) {
+		if now.Sub(l.began) < latencyTarget && careful {
 			return false
 		}
 		l.limit *= 1.25 // they wait for something else than this node
@@ -119,6 +142,7 @@ func (l *limiter) sample(now time.Time, delay time.Duration, waiting bool) (grow
 }
 
 // lower lowers the limit, starting from what really ran.
-func (l *limiter) lower(factor float64) {
+func (l *limiter) lower(now time.Time, factor float64) {
+	l.cutAt = now
 	l.limit = max(l.least, min(l.limit, float64(l.peak))*factor)
 }

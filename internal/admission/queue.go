@@ -15,12 +15,15 @@ const (
 	// WaitMax is how long an ordinary request waits before it is refused. A refusal at once would cost
 	// more: its client would be back sooner.
 	WaitMax = 1300 * time.Millisecond
-	// forwardedWaitMax is the same for a forwarded request, whose node waits two seconds for the response.
-	forwardedWaitMax = time.Second
+	// forwardedWaitMax is the same for a forwarded request, which may have waited at its own node already.
+	forwardedWaitMax = 600 * time.Millisecond
 	// serviceMax is the time that a request needs after its wait, if its deadline leaves that much.
 	serviceMax = 2 * latencyTarget
 	// epoch is the least time for which an admitted request counts (invariant 3).
 	epoch = time.Second
+
+	// pressureKept is how long a shortage of CPU time is reported after the last sign of it.
+	pressureKept = 5 * time.Second
 
 	sampleEvery = 50 * time.Millisecond
 	sampleSoon  = 2 * time.Millisecond
@@ -34,19 +37,28 @@ type Request struct {
 	Deadline  time.Time // if it is not that of the context
 }
 
+func (r *Request) waitMax() time.Duration {
+	if r.Forwarded {
+		return forwardedWaitMax
+	}
+	return WaitMax
+}
+
 // Queue admits the work that a node does for clients. It is safe for concurrent use. A nil Queue admits
 // everything at once.
 type Queue struct {
 	yield func() // returns when all that is runnable has had its turn
 
-	waiters sync.Pool
+	waiters  sync.Pool
+	pressure func(bool)
 
-	mu      sync.Mutex
-	lines   [2]line // for the node's clients, and for forwarded requests
-	limiter limiter
-	epoch   uint64
-	epochAt time.Time
-	tally   tally
+	mu        sync.Mutex
+	lines     [2]line // for the node's clients, and for forwarded requests
+	limiter   limiter
+	epoch     uint64
+	epochAt   time.Time
+	tally     tally
+	pressedAt time.Time // when requests last waited for a saturated processor; zero after pressureKept
 
 	timer  *time.Timer
 	due    time.Time // of the next sample; zero if there is none
@@ -55,16 +67,25 @@ type Queue struct {
 
 // line holds the requests of one origin.
 type line struct {
-	running [2]int       // their cost: of this epoch, and of the one before
-	waiting atomic.Int32 // changed under Queue.mu
-	flows   flow
+	running  [2]int       // their cost: of this epoch, and of the one before
+	waiting  atomic.Int32 // changed under Queue.mu
+	flows    flow
+	shedders shedders
+	// extra is how many times the limit it may run in addition. Most of the work of a leader is forwarded.
+	extra int
 }
 
 func (l *line) cost() int { return l.running[0] + l.running[1] }
 
-// New returns a Queue. The caller must call Close.
-func New() *Queue {
-	return &Queue{yield: runtime.Gosched, limiter: newLimiter(runtime.GOMAXPROCS(0))}
+// load returns the cost as it counts against the limit.
+func (l *line) load() float64 { return float64(l.cost()) / float64(1+l.extra) }
+
+// New returns a Queue. The caller must call Close. pressure, if not nil, is called with true about once a second
+// while requests wait for CPU time, and then with false. It must not block.
+func New(pressure func(on bool)) *Queue {
+	q := &Queue{pressure: pressure, yield: runtime.Gosched, limiter: newLimiter(runtime.GOMAXPROCS(0))}
+	q.lines[0].shedders, q.lines[1].shedders, q.lines[1].extra = shedders{}, shedders{}, 1
+	return q
 }
 
 // Close stops the queue's timer. Requests that wait, and later ones, are admitted.
@@ -75,6 +96,7 @@ func (q *Queue) Close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.closed = true
+	q.reportLocked(false)
 	if q.timer != nil {
 		q.timer.Stop()
 	}
@@ -83,12 +105,12 @@ func (q *Queue) Close() {
 
 // Ticket is the place of a request that was admitted. The zero Ticket is none.
 type Ticket struct {
-	queue *Queue
-	line  *line
-	flow  *flow // in which it has waited
-	cost  int
-	epoch uint64
-	began time.Time
+	queue  *Queue
+	line   *line
+	sender *Sender // nil unless it has waited
+	cost   int
+	epoch  uint64
+	began  time.Time
 
 	Waited time.Duration
 }
@@ -129,9 +151,11 @@ func (q *Queue) Enter(ctx context.Context, r Request) (Ticket, error) {
 	began, l := time.Now(), q.lineOf(&r)
 	w := q.newWaiter()
 	defer q.waiters.Put(w)
-	w.cost, w.since, w.impatient = r.Cost, began, r.Forwarded || !r.Waits()
 	q.mu.Lock()
-	l.flows.add(r.Sender, w, began)
+	if w.cost, w.staleAt = r.Cost, (time.Time{}); r.Forwarded || !r.Waits() || l.shedders.impatient(r.Sender, began) {
+		w.staleAt = began.Add(r.waitMax() * 2 / 3)
+	}
+	l.flows.add(r.Sender, l.shedders.has(r.Sender, began), w, began)
 	l.waiting.Add(1)
 	q.tally.arrive(r)
 	q.watchLocked(began, sampleSoon)
@@ -147,14 +171,15 @@ func (q *Queue) Enter(ctx context.Context, r Request) (Ticket, error) {
 	if w.at != nil {
 		w.remove()
 		l.waiting.Add(-1)
-		return Ticket{}, q.shedLocked(w.flow, why, now)
+		return Ticket{}, q.shedLocked(l, r.Sender, why, now)
 	}
 	select {
 	case <-w.ready: // it was admitted as it gave up
 	default:
 	}
 	q.tally.admit(now, now.Sub(began))
-	return Ticket{queue: q, line: l, flow: w.flow, cost: r.Cost, epoch: w.epoch, began: now, Waited: now.Sub(began)}, nil
+	sender := r.Sender
+	return Ticket{queue: q, line: l, sender: &sender, cost: r.Cost, epoch: w.epoch, began: now, Waited: now.Sub(began)}, nil
 }
 
 func (q *Queue) newWaiter() *waiter {
@@ -169,12 +194,8 @@ func (q *Queue) await(ctx context.Context, r *Request, w *waiter, began time.Tim
 	ofContext, _ := ctx.Deadline()
 	deadline := cmp.Or(r.Deadline, ofContext, began.Add(kv.RequestTimeoutMax))
 	deadline = deadline.Add(-min(deadline.Sub(began)/2, serviceMax))
-	wait := WaitMax
-	if r.Forwarded {
-		wait = forwardedWaitMax
-	}
 	timer := w.timer
-	timer.Reset(min(wait, deadline.Sub(began)))
+	timer.Reset(min(r.waitMax(), deadline.Sub(began)))
 	defer timer.Stop()
 	for {
 		select {
@@ -188,7 +209,7 @@ func (q *Queue) await(ctx context.Context, r *Request, w *waiter, began time.Tim
 		if left <= 0 {
 			return ReasonDeadline
 		}
-		if !q.keepsWaiting(r, w) {
+		if !q.keepsWaiting(r) {
 			return ReasonWait
 		}
 		timer.Reset(min(WaitMax, left))
@@ -197,7 +218,7 @@ func (q *Queue) await(ctx context.Context, r *Request, w *waiter, began time.Tim
 
 // keepsWaiting reports whether a request waits for longer than WaitMax. The node that has forwarded one
 // decides that for itself.
-func (q *Queue) keepsWaiting(r *Request, w *waiter) bool {
+func (q *Queue) keepsWaiting(r *Request) bool {
 	switch {
 	case r.Forwarded || !r.Waits():
 		return false
@@ -206,13 +227,13 @@ func (q *Queue) keepsWaiting(r *Request, w *waiter) bool {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return !w.flow.sheds(time.Now())
+	return !q.lineOf(r).shedders.impatient(r.Sender, time.Now())
 }
 
-// shedLocked notes that a request of a flow goes unserved, and returns its error.
-func (q *Queue) shedLocked(f *flow, why Reason, now time.Time) error {
-	f.shedUntil = now.Add(shedFor)
-	q.tally.shed(now, why, q.limiter.backlogged(now) && q.limiter.delay <= delayBusy)
+// shedLocked notes that a request goes unserved, and returns its error.
+func (q *Queue) shedLocked(l *line, s Sender, why Reason, now time.Time) error {
+	l.shedders.add(s, now)
+	q.tally.shed(now, why)
 	return &kv.Error{Code: kv.CodeOverloaded, Outcome: kv.OutcomeNotApplied, Detail: reasons[why].detail}
 }
 
@@ -243,25 +264,28 @@ func (t *Ticket) Leave(timed bool) {
 func (t *Ticket) Drop() error {
 	q := t.queue
 	q.mu.Lock()
-	err := q.shedLocked(t.flow, ReasonLeft, time.Now())
+	err := q.shedLocked(t.line, *t.sender, ReasonLeft, time.Now())
 	q.mu.Unlock()
 	t.Leave(false)
 	return err
 }
 
-// Backlog reports that writes arrive faster than a shard of this node can log them.
-func (q *Queue) Backlog() {
+// Lacks reports a bottleneck other than this node's processors.
+func (q *Queue) Lacks(what Lack) {
+	if q == nil {
+		return
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.limiter.backlogAt = time.Now()
+	q.limiter.report(what, time.Now())
 }
 
 // roomLocked reports whether another request may start. It may exceed the limit, so none is too large.
-func (q *Queue) roomLocked(l *line) bool { return float64(l.cost()) < q.limiter.limit || q.closed }
+func (q *Queue) roomLocked(l *line) bool { return l.load() < q.limiter.limit || q.closed }
 
 func (q *Queue) startLocked(l *line, cost int) {
 	l.running[0] += cost
-	q.limiter.peak = max(q.limiter.peak, l.cost())
+	q.limiter.peak = max(q.limiter.peak, int(l.load()))
 }
 
 // dispatchLocked admits the waiting requests for which there is room.
@@ -274,55 +298,5 @@ func (q *Queue) dispatchLocked(now time.Time) {
 			w.epoch = q.epoch
 			w.ready <- struct{}{}
 		}
-	}
-}
-
-// watchLocked has the queue take samples, if it does not do so yet. The next follows after a time.
-func (q *Queue) watchLocked(now time.Time, after time.Duration) {
-	switch {
-	case q.closed:
-	case q.due.IsZero():
-		q.limiter.resume(now)
-		q.epochAt = now
-		q.scheduleLocked(now, after)
-	case after == sampleSoon && !q.limiter.waited && q.limiter.delay < delayIdle && q.timer.Stop():
-		q.scheduleLocked(now, after) // a burst begins
-	}
-}
-
-func (q *Queue) scheduleLocked(now time.Time, after time.Duration) {
-	if q.due = now.Add(after); q.timer == nil {
-		q.timer = time.AfterFunc(after, q.sample)
-	} else {
-		q.timer.Reset(after)
-	}
-}
-
-// sample measures how long a goroutine waits for a processor, and adjusts the limit. The goroutine of a
-// timer goes ahead of all others, so it first joins the end of their queue.
-func (q *Queue) sample() {
-	q.yield()
-	now := time.Now()
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.closed {
-		return
-	}
-	own, forwarded := &q.lines[0], &q.lines[1]
-	q.limiter.peak = max(q.limiter.peak, own.cost(), forwarded.cost())
-	growing := q.limiter.sample(now, now.Sub(q.due), own.waiting.Load()+forwarded.waiting.Load() > 0)
-	if now.Sub(q.epochAt) >= epoch {
-		q.epoch, q.epochAt = q.epoch+1, now
-		own.running, forwarded.running = [2]int{0, own.running[0]}, [2]int{0, forwarded.running[0]}
-		q.tally.age(now)
-	}
-	q.dispatchLocked(now)
-	switch {
-	case growing:
-		q.scheduleLocked(now, sampleSoon)
-	case own.cost()+forwarded.cost() > 0:
-		q.scheduleLocked(now, sampleEvery)
-	default:
-		q.due = time.Time{}
 	}
 }

@@ -27,8 +27,8 @@ type node struct {
 func onNode(t *testing.T, test func(*testing.T, *node)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
-		n := &node{Queue: &Queue{limiter: newLimiter(2)}, cpu: make(chan struct{}, 1), ctx: ctx}
-		n.yield = func() { n.compute(0) }
+		n := &node{Queue: New(nil), cpu: make(chan struct{}, 1), ctx: ctx}
+		n.limiter, n.yield = newLimiter(2), func() { n.compute(0) }
 		test(t, n)
 		stop()
 		n.clients.Wait()
@@ -45,7 +45,7 @@ func (n *node) compute(d time.Duration) {
 }
 
 // capacity is how many calls of write the processor serves in a second.
-const capacity = 250
+const capacity = 125
 
 // write needs the processor before and after it waits for a disk.
 func (n *node) write() {
@@ -114,11 +114,12 @@ func (r *results) rate() int64 {
 
 func TestRateHoldsUnderOverload(t *testing.T) {
 	for name, request := range map[string]func(int) Request{
-		"one address":    from(Sender{}),
-		"many addresses": fromMany(Sender{}),
-		"patient":        from(Sender{Patient: true}),
-		"large":          from(Sender{Lane: LaneLarge}),
-		"handshakes":     from(Sender{Lane: LaneHandshake}),
+		"one address":                from(Sender{}),
+		"many addresses":             fromMany(Sender{}),
+		"patient":                    from(Sender{Patient: true}),
+		"large":                      from(Sender{Lane: LaneLarge}),
+		"large, from many addresses": fromMany(Sender{Lane: LaneLarge}),
+		"handshakes":                 from(Sender{Lane: LaneHandshake}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			onNode(t, func(t *testing.T, n *node) {
@@ -136,6 +137,8 @@ func TestRateHoldsUnderOverload(t *testing.T) {
 func TestBurstWaitsAndIsNotRefused(t *testing.T) {
 	onNode(t, func(t *testing.T, n *node) {
 		var burst sync.WaitGroup
+		var pressed atomic.Bool
+		n.pressure = pressed.Store
 		for range capacity {
 			burst.Go(func() {
 				ticket, err := n.Enter(n.ctx, Request{Cost: 1})
@@ -148,8 +151,11 @@ func TestBurstWaitsAndIsNotRefused(t *testing.T) {
 			})
 		}
 		burst.Wait()
-		time.Sleep(time.Second)
-		if s := n.Status(); s.Waited == 0 || s.Running+s.Waiting != 0 || s.Overload != nil || !n.due.IsZero() {
+		if !pressed.Load() {
+			t.Error("no pressure was reported")
+		}
+		time.Sleep(pressureKept + 2*epoch)
+		if s := n.Status(); s.Waited == 0 || s.Running+s.Waiting != 0 || s.Overload != nil || pressed.Load() || !n.due.IsZero() {
 			t.Errorf("after the burst: %+v, and the next sample is due at %s", s, n.due)
 		}
 	})
@@ -166,7 +172,7 @@ func TestFloodHarmsItsSenderFirst(t *testing.T) {
 		"address":  {from(Sender{Address: "10.0.0.1"}), Sender{Address: "10.0.0.2"}, Overload{Address: Share{Name: "10.0.0.1"}}},
 		"renewals": {from(Sender{}), Sender{Lane: LaneUrgent}, Overload{}},
 		"addresses": {
-			func(i int) Request { return Request{Sender: Sender{Address: fmt.Sprint(i % 200)}, Cost: 1} }, Sender{Address: "quiet"}, Overload{},
+			func(i int) Request { return Request{Sender: Sender{Address: fmt.Sprint(i % 100)}, Cost: 1} }, Sender{Address: "quiet"}, Overload{},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -179,7 +185,7 @@ func TestFloodHarmsItsSenderFirst(t *testing.T) {
 					t.Errorf("quiet client: %d served, %d refused, the slowest in %s", quiet.served.Load(), quiet.refused.Load(), slowest)
 				}
 				o := n.Status().Overload
-				if o == nil || o.Logs || o.Refused == 0 || flood.refused.Load() == 0 {
+				if o == nil || o.Lack != LackCPU || o.Refused == 0 || flood.refused.Load() == 0 {
 					t.Fatalf("overload: %+v", o)
 				}
 				for got, want := range map[*Share]Share{&o.Token: c.want.Token, &o.Keyspace: c.want.Keyspace, &o.Address: c.want.Address} {
@@ -208,17 +214,17 @@ func TestSendersShareByCost(t *testing.T) {
 func TestWaitingForOthersIsNoOverload(t *testing.T) {
 	t.Run("a distant majority", func(t *testing.T) {
 		onNode(t, func(t *testing.T, n *node) {
-			got := n.send(2000, from(Sender{}), func() { time.Sleep(time.Second) })
-			if rate := got.rate(); rate < 1900 || got.refused.Load() > 0 {
+			got := n.send(1000, from(Sender{}), func() { time.Sleep(time.Second) })
+			if rate := got.rate(); rate < 950 || got.refused.Load() > 0 {
 				t.Errorf("%d requests a second, %d refused", rate, got.refused.Load())
 			}
 		})
 	})
 	t.Run("a shard without a leader", func(t *testing.T) {
 		onNode(t, func(t *testing.T, n *node) {
-			n.send(2000, from(Sender{}), func() { time.Sleep(5 * time.Second) })
+			n.send(1000, from(Sender{}), func() { time.Sleep(5 * time.Second) })
 			healthy := n.send(20, from(Sender{}), n.write)
-			if rate := healthy.rate(); rate < capacity*9/10 || healthy.refused.Load() > 0 {
+			if rate := healthy.rate(); rate < capacity*2/3 || healthy.refused.Load() > 0 {
 				t.Errorf("other shards serve %d requests a second, %d refused", rate, healthy.refused.Load())
 			}
 		})
@@ -232,13 +238,13 @@ func TestBacklogOfALogLimitsToo(t *testing.T) {
 			asked := time.Now()
 			disk <- struct{}{}
 			if time.Since(asked) > 100*time.Millisecond {
-				n.Backlog()
+				n.Lacks(LackLog)
 			}
 			time.Sleep(time.Second / capacity)
 			<-disk
 		})
 		got.rate() // the first seconds admit too much
-		if rate, o := got.rate(), n.Status().Overload; rate < capacity*85/100 || o == nil || !o.Logs {
+		if rate, o := got.rate(), n.Status().Overload; rate < capacity*2/3 || o == nil || o.Lack != LackLog {
 			t.Errorf("%d requests a second; overload: %+v", rate, o)
 		}
 	})

@@ -33,7 +33,7 @@ func (r Reason) String() string { return reasons[r].name }
 
 // Status is the state of a Queue.
 type Status struct {
-	Limit, Running int           // costs; the limit holds for each of the two lines
+	Limit, Running int           // costs; the limit is that of the node's own clients
 	Waiting        int           // requests
 	Delay          time.Duration // of the scheduler, while requests run
 
@@ -49,8 +49,7 @@ type Status struct {
 type Overload struct {
 	Since   time.Time
 	Refused uint64 // since then
-	// Logs is set if the node has processor time to spare, but writes wait for the shards' logs.
-	Logs bool
+	Lack    Lack
 	// The greatest senders, by the cost of their requests that have waited.
 	Token, Keyspace, Address Share
 }
@@ -68,6 +67,7 @@ type tally struct {
 	refused [len(reasons)]uint64
 
 	overload Overload
+	lack     Lack
 	last     time.Time      // of the last sign of overload
 	senders  map[Sender]int // costs, halved in each epoch
 	total    int
@@ -106,11 +106,10 @@ func (t *tally) admit(now time.Time, wait time.Duration) {
 	}
 }
 
-func (t *tally) shed(now time.Time, why Reason, logs bool) {
+func (t *tally) shed(now time.Time, why Reason) {
 	t.refused[why]++
 	t.overloaded(now)
 	t.overload.Refused++
-	t.overload.Logs = logs
 }
 
 func (t *tally) overloaded(now time.Time) {
@@ -135,6 +134,24 @@ func (t *tally) greatest(name func(Sender) string) (top Share) {
 	return top
 }
 
+// Delay returns how long goroutines have lately waited for a processor, 0 while few requests run.
+func (q *Queue) Delay() time.Duration {
+	if q == nil {
+		return 0
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.delayLocked(time.Now())
+}
+
+// delayLocked also counts a sample that is overdue.
+func (q *Queue) delayLocked(now time.Time) time.Duration {
+	if q.due.IsZero() || q.closed {
+		return 0
+	}
+	return max(q.limiter.delay, now.Sub(q.due))
+}
+
 // Status returns the queue's state.
 func (q *Queue) Status() Status {
 	now := time.Now()
@@ -146,11 +163,10 @@ func (q *Queue) Status() Status {
 		s.Running += q.lines[i].cost()
 		s.Waiting += int(q.lines[i].waiting.Load())
 	}
-	if !q.due.IsZero() {
-		s.Delay = q.limiter.delay
-	}
+	s.Delay = q.delayLocked(now)
 	if now.Sub(t.last) <= overloadKept {
 		o := t.overload
+		o.Lack = t.lack
 		o.Token = t.greatest(func(s Sender) string { return s.Token })
 		o.Keyspace = t.greatest(func(s Sender) string { return s.Keyspace })
 		o.Address = t.greatest(func(s Sender) string { return s.Address })

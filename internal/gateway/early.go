@@ -27,6 +27,12 @@ func (t *EarlyTurn) End() { t.ticket.Leave(false) }
 // Crowded reports whether requests of this node's clients wait for their turn.
 func (g *Gateway) Crowded() bool { return g.opts.Queue.Crowded() }
 
+// starvedFrom is the delay of the scheduler from which a node has no time for courtesies.
+const starvedFrom = 50 * time.Millisecond
+
+// Starved reports whether the node is so short of CPU time that it should not read the bodies of refused requests.
+func (g *Gateway) Starved() bool { return g.opts.Queue.Delay() > starvedFrom }
+
 // WaitEarly lets a request wait before the edge has parsed it, if its connection is new or its last
 // request was refused. ctx ends when the client has left. The edge passes the turn to Begin, and calls End
 // in any case. A refusal counts as an operation, but does not go into the slow log: the first one on the

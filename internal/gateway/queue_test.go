@@ -17,7 +17,7 @@ import (
 func saturated(t *testing.T, limits Limits, test func(*testing.T, *rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newRig(t, limits)
-		g.opts.Queue, g.opts.Count = admission.New(), nil
+		g.opts.Queue, g.opts.Count = admission.New(nil), nil
 		defer g.opts.Queue.Close()
 		g.opts.Queue.TryEnter(admission.Request{Cost: 1 << 30})
 		test(t, g)
@@ -161,7 +161,7 @@ func (s *senders) Txn(ctx context.Context, txn *kvpb.Txn, id *kvpb.RequestID) (k
 func TestDataPlaneLearnsTheSender(t *testing.T) {
 	g := newRig(t, Limits{})
 	data := &senders{Data: g.data}
-	g.opts.Data, g.opts.Queue, g.opts.KeyspaceOf = data, admission.New(), func(key []byte) string { return string(key[:3]) }
+	g.opts.Data, g.opts.Queue, g.opts.KeyspaceOf = data, admission.New(nil), func(key []byte) string { return string(key[:3]) }
 	defer g.opts.Queue.Close()
 	r := g.keys(g.root)
 	want := admission.Sender{Token: r.Token().Name, Keyspace: "app"}

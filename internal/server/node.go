@@ -55,6 +55,8 @@ type World struct {
 	Problems func(*Node) []kv.Problem
 	// Metrics, if not nil, returns the node's metrics as text, for other nodes.
 	Metrics func() ([]byte, error)
+	// Pressure, if not nil, learns whether requests wait for CPU time; see admission.New.
+	Pressure func(on bool)
 	// Timing holds settings that Config.Timing does not have; zero fields take the defaults.
 	Timing raftnode.Timing
 	// BeforeLogWrite, if not nil, is called before each write to the shared Raft log. A
@@ -109,7 +111,7 @@ func Open(ctx context.Context, config Config, world World) (*Node, error) {
 	defer disk.Insist(0)
 	world.FS = disk
 	n := &Node{
-		config: config, world: world, log: world.Logger, queue: admission.New(), fatal: make(chan error, 1),
+		config: config, world: world, log: world.Logger, queue: admission.New(world.Pressure), fatal: make(chan error, 1),
 	}
 	if err := n.open(ctx); err != nil {
 		closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), config.Timing.ShutdownWait)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/quorate-db/quorate/httpd"
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/internal/selfcheck"
 	"github.com/quorate-db/quorate/internal/shards"
 	"github.com/quorate-db/quorate/internal/staging"
@@ -33,7 +34,7 @@ type Hooks struct {
 
 func (n *Node) hostOptions() raftnode.Options {
 	hooks := n.world.Hooks.Raft
-	hooks.Backlog = func(kv.ServerID) { n.queue.Backlog() }
+	hooks.Backlog = func(kv.ServerID) { n.queue.Lacks(admission.LackLog) }
 	failed := hooks.Failed
 	hooks.Failed = func(id kv.ServerID, err error, storage bool) {
 		if failed != nil {
@@ -69,6 +70,7 @@ func (n *Node) hostOptions() raftnode.Options {
 		LogBudget:    n.reserve.LogBudget,
 	}
 	o.Scale.MaySleep = func() bool { return n.Level() >= kv.Level4 }
+	o.Scale.Delay = n.queue.Delay
 	o.Scale.Resume = staging.Resume{
 		Large:      n.isLarge,
 		Checkpoint: staging.In(n.world.FS, n.world.FS.PathJoin(n.config.DataDir, "store")).Load,

@@ -8,18 +8,21 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
+var lacks = map[admission.Lack]struct{ what, remedy string }{
+	admission.LackCPU:   {"it lacks CPU time", "give the node more processors"},
+	admission.LackLog:   {"its disks or links cannot write the logs any faster", "use faster disks or links"},
+	admission.LackPeers: {"the nodes that it forwards requests to have no room", "see what those nodes lack"},
+}
+
 // overloadProblems returns the problem of a node that has more requests than it can serve, if it has.
 func overloadProblems(node kv.NodeID, name string, o *admission.Overload) []kv.Problem {
 	if o == nil {
 		return nil
 	}
-	lack, remedy := "CPU time", "give the node more processors"
-	if o.Logs {
-		lack, remedy = "speed of the disks or links that its logs are written to", "use faster disks or links"
-	}
-	summary := fmt.Sprintf("node %s is overloaded: it lacks %s", name, lack)
+	lack := lacks[o.Lack]
+	summary := fmt.Sprintf("node %s is overloaded: %s", name, lack.what)
 	if o.Refused > 0 {
-		summary += fmt.Sprintf(", and has refused %d requests", o.Refused)
+		summary += fmt.Sprintf("; it has refused %d requests", o.Refused)
 	}
 	var senders []string
 	add := func(format string, s admission.Share) {
@@ -35,6 +38,6 @@ func overloadProblems(node kv.NodeID, name string, o *admission.Overload) []kv.P
 	}
 	return []kv.Problem{{
 		Code: "overloaded", Severity: kv.SeverityWarning, Node: node, SinceMs: o.Since.UnixMilli(), Summary: summary,
-		Help: "slow that sender down or give its token a rate; otherwise add nodes, or " + remedy,
+		Help: "slow that sender down or give its token a rate; otherwise add nodes, or " + lack.remedy,
 	}}
 }

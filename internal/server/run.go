@@ -65,6 +65,7 @@ func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
 
 		Problems: p.problems,
 		Metrics:  p.metricsText,
+		Pressure: newCollector(config.Memory).relax,
 	})
 	if err != nil {
 		return errors.Join(err, ignoreClosed(peers.Close()))

@@ -1,0 +1,76 @@
+package admission
+
+import "time"
+
+// watchLocked has the queue take samples, if it does not do so yet. The next follows after a time.
+func (q *Queue) watchLocked(now time.Time, after time.Duration) {
+	switch {
+	case q.closed:
+	case q.due.IsZero():
+		q.limiter.resume(now)
+		q.epochAt = now
+		q.scheduleLocked(now, after)
+	case after == sampleSoon && !q.limiter.waited && q.limiter.delay < delayIdle && q.timer.Stop():
+		q.scheduleLocked(now, after) // a burst begins
+	}
+}
+
+func (q *Queue) scheduleLocked(now time.Time, after time.Duration) {
+	if q.due = now.Add(after); q.timer == nil {
+		q.timer = time.AfterFunc(after, q.sample)
+	} else {
+		q.timer.Reset(after)
+	}
+}
+
+// sample measures how long a goroutine waits for a processor, and adjusts the limit. The goroutine of a
+// timer goes ahead of all others, so it first joins the end of their queue.
+func (q *Queue) sample() {
+	q.yield()
+	now := time.Now()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed {
+		return
+	}
+	own, forwarded := &q.lines[0], &q.lines[1]
+	q.limiter.peak = max(q.limiter.peak, own.cost(), int(forwarded.load()))
+	growing := q.limiter.sample(now, now.Sub(q.due), own.waiting.Load()+forwarded.waiting.Load() > 0)
+	if own.waiting.Load()+forwarded.waiting.Load() > 0 && q.limiter.delay > delayBusy {
+		if q.pressedAt.IsZero() {
+			q.reportLocked(true)
+		}
+		q.pressedAt = now
+	}
+	if q.limiter.saturated(now) && own.waiting.Load()+forwarded.waiting.Load() > 0 {
+		q.tally.lack = q.limiter.lack(now)
+	}
+	if now.Sub(q.epochAt) >= epoch {
+		if !q.pressedAt.IsZero() {
+			q.reportLocked(now.Sub(q.pressedAt) < pressureKept)
+		}
+		q.epoch, q.epochAt = q.epoch+1, now
+		own.running, forwarded.running = [2]int{0, own.running[0]}, [2]int{0, forwarded.running[0]}
+		q.tally.age(now)
+		own.shedders.prune(now)
+		forwarded.shedders.prune(now)
+	}
+	q.dispatchLocked(now)
+	switch {
+	case growing:
+		q.scheduleLocked(now, sampleSoon)
+	case own.cost()+forwarded.cost() > 0 || !q.pressedAt.IsZero():
+		q.scheduleLocked(now, sampleEvery)
+	default:
+		q.due = time.Time{}
+	}
+}
+
+func (q *Queue) reportLocked(pressed bool) {
+	if !pressed {
+		q.pressedAt = time.Time{}
+	}
+	if q.pressure != nil {
+		q.pressure(pressed)
+	}
+}
