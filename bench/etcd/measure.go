@@ -71,6 +71,9 @@ func (t *trial) measure(ctx context.Context, l load) (f figure, err error) {
 		return f, err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
+	if q, ok := d.(*quorateDriver); ok { // etcd's client always sends to any node
+		q.anyNode = l.anyNode
+	}
 	var driver bench.Driver = d
 	if l.updates {
 		driver = &updater{Driver: d}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/bench"
@@ -19,13 +20,15 @@ type quorateDriver struct {
 	*quoratedriver.Driver // the one for all
 	options               quoratedriver.Options
 	shared                bool
+	anyNode               bool // see load
+	sessions              atomic.Int64
 }
 
 func newQuorateDriver(endpoints []string, shared bool) (*quorateDriver, error) {
 	options := quoratedriver.Options{Endpoints: endpoints, Timeout: requestTimeout, Clients: bench.ClientsMax}
 	options.Retry = shared // as by default; a client that never retries combines no puts
 	d, err := quoratedriver.New(options)
-	return &quorateDriver{d, options, shared}, err
+	return &quorateDriver{Driver: d, options: options, shared: shared}, err
 }
 
 // Session implements bench.Driver.
@@ -33,7 +36,12 @@ func (q *quorateDriver) Session(ctx context.Context) (bench.Session, error) {
 	if q.shared {
 		return q.Driver.Session(ctx)
 	}
-	d, err := quoratedriver.New(q.options)
+	options := q.options
+	if q.anyNode {
+		i := int(q.sessions.Add(1)) % len(options.Endpoints)
+		options.Endpoints, options.EndpointsOnly = options.Endpoints[i:i+1], true
+	}
+	d, err := quoratedriver.New(options)
 	if err != nil {
 		return nil, err
 	}

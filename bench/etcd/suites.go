@@ -28,6 +28,7 @@ type load struct {
 	workload bench.Workload
 	clients  int
 	shared   bool // the clients are goroutines that share one client of the library
+	anyNode  bool // the clients are spread over the nodes, as by a load balancer, and know no leaders
 	data     data
 	items    int  // of a scan; 0 = 100
 	updates  bool // puts compare the key's revision first
@@ -84,6 +85,8 @@ func smallSuite(o options) suite {
 			{name: "scan of 100, 16 clients", workload: workload("scan"), clients: 16},
 			{name: "put, 64 clients", workload: put, clients: 64},
 			{name: "put, 256 clients", workload: put, clients: 256},
+			{name: "put through any node, 64 clients", workload: put, clients: 64, anyNode: true},
+			{name: "put through any node, 256 clients", workload: put, clients: 256, anyNode: true},
 			{name: "put, 256 goroutines of one client", workload: put, clients: 256, shared: true},
 			{name: "put, 1 client", workload: put, clients: 1},
 			{name: "get, 64 clients", workload: get, clients: 64},
@@ -105,6 +108,7 @@ func largeSuite(o options) suite {
 	pages, blobs := data{valueBytes: 4 << 10}, data{keys: 32, valueBytes: 1 << 20}
 	return suite{name: "large", file: "etcd.md", tables: (*results).markdown, systems: nativeSystems(o), loads: []load{
 		{name: "put of 4 KiB, 64 clients", workload: workload("put"), clients: 64, data: pages},
+		{name: "put of 4 KiB through any node, 64 clients", workload: workload("put"), clients: 64, data: pages, anyNode: true},
 		{name: "get of 4 KiB, 64 clients", workload: workload("get"), clients: 64, data: pages},
 		{name: "put of 1 MiB, 4 clients", workload: workload("put"), clients: 4, data: blobs},
 		{name: "get of 1 MiB, 4 clients", workload: workload("get"), clients: 4, data: blobs},

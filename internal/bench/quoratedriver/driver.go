@@ -16,6 +16,7 @@ type Options struct {
 	Endpoints     []string
 	Timeout       time.Duration // of one operation
 	RouteToLeader bool
+	EndpointsOnly bool
 	Retry         bool        // let the client retry, which hides failures; otherwise each failure counts
 	TLS           *tls.Config // for https endpoints; nil = what the system trusts
 	Clients       int         // that will be opened: connections to keep
@@ -37,6 +38,7 @@ func New(o Options) (*Driver, error) {
 		Endpoints:            o.Endpoints,
 		Timeout:              o.Timeout,
 		RouteToLeader:        o.RouteToLeader,
+		EndpointsOnly:        o.EndpointsOnly,
 		TLS:                  o.TLS,
 		IdleConnsPerEndpoint: max(o.Clients, 1),
 		UserAgent:            "quorate-bench",
