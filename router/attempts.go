@@ -126,7 +126,7 @@ func (a *attempts) nextVoter(d *kvpb.ShardDescriptor) kv.NodeID {
 // new leader.
 func (a *attempts) forward(ctx context.Context, d *kvpb.ShardDescriptor, node kv.NodeID, attempt func(context.Context) error) error {
 	a.sent = time.Now()
-	p := a.r.pollLeader(ctx, d, node)
+	p := a.r.pollLeader(ctx, d, node, a.timeout())
 	err := attempt(p.ctx)
 	a.newLeader = p.stop() && err != nil
 	return err

@@ -2,9 +2,11 @@ package router
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/quorate-db/quorate/internal/admission"
@@ -29,9 +31,7 @@ func timeLeft(ctx context.Context) uint64 {
 }
 
 // forwardPropose sends a command to another node, once.
-func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.ShardID, p proposal.Proposal, bound time.Duration) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, bound)
-	defer cancel()
+func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.ShardID, p proposal.Proposal) ([]byte, error) {
 	msg := &routerpb.ForwardPropose{Shard: uint64(shard), TimeoutUs: timeLeft(ctx), Versions: p.Versions, Command: p.Data}
 	msg.RequestId = r.forwardedID(ctx)
 	msg.Sender = r.senderOf(ctx, p.After != 0)
@@ -52,6 +52,11 @@ func (r *Router) forwardPropose(ctx context.Context, to kv.NodeID, shard kv.Shar
 func (r *Router) forwardRead(ctx context.Context, to kv.NodeID, msg *routerpb.ForwardRead, bound time.Duration) (*kvpb.ReadResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
+	return r.sendRead(ctx, to, msg)
+}
+
+// sendRead is forwardRead within ctx's own deadline.
+func (r *Router) sendRead(ctx context.Context, to kv.NodeID, msg *routerpb.ForwardRead) (*kvpb.ReadResponse, error) {
 	msg.TimeoutUs, msg.RequestId, msg.Sender = timeLeft(ctx), r.forwardedID(ctx), r.senderOf(ctx, false)
 	req, err := proto.Marshal(msg)
 	if err != nil {
@@ -102,7 +107,7 @@ func (r *Router) handleRead(_ kv.NodeID, req []byte, reply func([]byte, error)) 
 
 func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time) (_ []byte, err error) {
 	var msg routerpb.ForwardPropose
-	if err := proto.Unmarshal(req, &msg); err != nil {
+	if err := decodeProposal(req, &msg); err != nil {
 		return nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "forwarded command: %w", err)
 	}
 	ctx = timeForwarded(ctx, msg.RequestId, arrived)
@@ -134,6 +139,31 @@ func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time
 		answer = append(answerHead(ctx, len(answer)), answer...)
 	}
 	return answer, err
+}
+
+// fieldCommand is the number of routerpb.ForwardPropose.Command.
+const fieldCommand = 4
+
+// decodeProposal is proto.Unmarshal, except that msg.Command points into req instead of being a copy.
+func decodeProposal(req []byte, msg *routerpb.ForwardPropose) error {
+	var command []byte
+	others := make([]byte, 0, 128)
+	for len(req) > 0 {
+		number, kind, n := protowire.ConsumeField(req)
+		if n < 0 {
+			return protowire.ParseError(n)
+		}
+		if number == fieldCommand && kind == protowire.BytesType {
+			_, _, tag := protowire.ConsumeTag(req)
+			command, _ = protowire.ConsumeBytes(req[tag:])
+		} else {
+			others = append(others, req[:n]...)
+		}
+		req = req[n:]
+	}
+	err := proto.Unmarshal(others, msg)
+	msg.Command = slices.Clip(command)
+	return err
 }
 
 func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (_ []byte, err error) {
@@ -281,6 +311,7 @@ func (g *handlerGate) run(r *Router, op Op, size int, reply func([]byte, error),
 	}
 	go func() {
 		defer g.release(size)
+		growStack(0)
 		began := time.Now()
 		resp, err := serve(g.base)
 		if h := r.hooks.Handled; h != nil {
@@ -288,4 +319,13 @@ func (g *handlerGate) run(r *Router, op Op, size int, reply func([]byte, error),
 		}
 		reply(resp, err)
 	}()
+}
+
+// growStack gives a new goroutine the stack that a request needs. Growing it copies all frames, which is
+// cheap now, and costly in the middle of decoding a command.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [6 << 10]byte
+	return frame[i]
 }

@@ -220,3 +220,17 @@ func TestHooksAreTold(t *testing.T) {
 		}
 	})
 }
+
+func TestDecodeProposalAgreesWithProtobuf(t *testing.T) {
+	whole := encoded(t, &routerpb.ForwardPropose{
+		Shard: 2, TimeoutUs: 1e6, Versions: 3, Command: make([]byte, 200), After: new(uint64(7)), Format: 3, Sender: &routerpb.Sender{Token: "t"},
+	})
+	twice := append(whole, encoded(t, &routerpb.ForwardPropose{Command: []byte("last")})...)
+	for n := range len(twice) + 1 {
+		var got, want routerpb.ForwardPropose
+		err, wantErr := decodeProposal(twice[:n], &got), proto.Unmarshal(twice[:n], &want)
+		if (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(&got, &want) {
+			t.Errorf("%d bytes: got %v, %v; want %v, %v", n, &got, err, &want, wantErr)
+		}
+	}
+}

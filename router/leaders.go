@@ -83,11 +83,11 @@ type leaderPoll struct {
 }
 
 // pollLeader starts to poll every Timing.LeaderPoll. It ends the attempt's context when another
-// node leads. The caller must call stop.
-func (r *Router) pollLeader(ctx context.Context, d *kvpb.ShardDescriptor, node kv.NodeID) *leaderPoll {
+// node leads, or after the timeout. The caller must call stop.
+func (r *Router) pollLeader(ctx context.Context, d *kvpb.ShardDescriptor, node kv.NodeID, timeout time.Duration) *leaderPoll {
 	shard := kv.ShardID(d.Shard)
 	p := &leaderPoll{r: r, desc: d, node: node, local: r.localLeader(shard), cached: r.leaders.get(shard)}
-	p.ctx, p.cancel = context.WithCancel(ctx)
+	p.ctx, p.cancel = context.WithTimeout(ctx, timeout)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.timer = time.AfterFunc(r.timing.LeaderPoll, p.poll)

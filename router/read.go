@@ -98,7 +98,7 @@ func (r *Router) readLatest(ctx context.Context, a *attempts, d *kvpb.ShardDescr
 	msg := &routerpb.ForwardRead{Shard: d.Shard, Linearizable: true, Request: req}
 	var resp *kvpb.ReadResponse
 	err := a.forward(ctx, d, node, func(ctx context.Context) (err error) {
-		resp, err = r.forwardRead(ctx, node, msg, a.timeout())
+		resp, err = r.sendRead(ctx, node, msg)
 		return err
 	})
 	if err != nil {

@@ -188,7 +188,7 @@ func (r *Router) propose(ctx context.Context, a *attempts, d *kvpb.ShardDescript
 		answer, err = r.proposeHere(ctx, shard, p)
 	} else {
 		err = a.forward(ctx, d, node, func(ctx context.Context) (err error) {
-			answer, err = r.forwardPropose(ctx, node, shard, p, a.timeout())
+			answer, err = r.forwardPropose(ctx, node, shard, p)
 			return err
 		})
 	}
