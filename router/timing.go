@@ -124,7 +124,7 @@ func timeForwarded(ctx context.Context, id string, arrived time.Time) context.Co
 		return ctx
 	}
 	t := timing.Start(ctx, id, arrived)
-	t.Lap(timing.Admission)
+	t.Lap(timing.Forward)
 	return t
 }
 

@@ -48,6 +48,11 @@ class Test(unittest.TestCase):
         with self.assertRaises(TypeError):
             self.db.put("number", 5)
 
+    def test_errors_have_the_request_id(self):
+        with self.assertRaises(quorate.NotFound) as caught:
+            self.db.get("missing")
+        self.assertRegex(caught.exception.request_id, "^[0-9a-f]{16}$")
+
     def test_conditions(self):
         first = self.db.put("k", "1", if_absent=True)
         with self.assertRaises(quorate.ConditionFailed) as caught:

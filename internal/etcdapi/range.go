@@ -56,6 +56,7 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer)
 		last, err := c.streamRange(r, func(kvs []*mvccpb.KeyValue) error {
 			c.WaitsIn(outboxOf(c.life, s.opts.Gateway))
 			err := stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: kvs}})
+			c.Sent()
 			c.Renew()
 			return cmp.Or(err, c.StillAllowed())
 		})

@@ -58,7 +58,9 @@ func (g *Gateway) Begin(ctx context.Context, r *Request, info Info) {
 // client, should it need one.
 func (r *Request) Admit(token string, noToken error) error {
 	err := r.enterPatiently()
-	r.timeline.Lap(timing.Admission)
+	if err != nil || r.begun || !r.info.Started.Equal(r.arrived) { // it has waited: early, for its turn or for a place
+		r.timeline.Lap(timing.Admission)
+	}
 	if err != nil {
 		return err
 	}

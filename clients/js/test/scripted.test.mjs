@@ -151,3 +151,10 @@ test("a lease is renewed through an outage, until the cluster refuses", async ()
   await eventually(() => lease.signal.aborted);
   assert.ok(lease.signal.reason instanceof NotFound);
 });
+
+test("an error repeats the request id", async () => {
+  const problem = { code: "corrupt", detail: "damaged", retryable: false, request_id: "3f2a9c01d4e5b6a7" };
+  const fetch = async () => new Response(JSON.stringify(problem), { status: 500 });
+  await assert.rejects(new Client(["http://127.0.0.1:1"], { fetch }).get("k"),
+    { requestId: problem.request_id, message: `corrupt: damaged [request ${problem.request_id}]` });
+});
