@@ -11,10 +11,13 @@ import (
 )
 
 const (
-	// blockKeys is how many keys, deleted ones too, a block has when it is counted. One that outgrows
-	// blockKeysMax is counted again.
-	blockKeys    = 64
-	blockKeysMax = 4 * blockKeys
+	// blockKeys is how many keys, deleted ones too, a block has when it is counted. In a large keyspace
+	// it has more, up to blockKeysMost, so that blocksUsual of them cover all keys. A block that outgrows
+	// blockGrowth times its size is counted again.
+	blockKeys     = 64
+	blockKeysMost = 4096
+	blocksUsual   = 1 << 16
+	blockGrowth   = 4
 	// changeCostBytes is how many bytes of records take as long to walk as an entry of the change index.
 	changeCostBytes = 128
 )
@@ -33,6 +36,11 @@ type keyCounts struct {
 type block struct {
 	kv.Span
 	keys int64
+}
+
+// blockSize returns how many keys a new block has.
+func (v view) blockSize() int64 {
+	return min(max(v.counters.keys/blocksUsual, blockKeys), blockKeysMost)
 }
 
 // from returns the index of the first block that ends after a key.
@@ -81,7 +89,7 @@ func (v view) countsAt(c *keyCounts, at kv.Version) (_ *keyCounts, err error) {
 		return nil, err
 	}
 	defer func() { err = closeWith(m, err) }()
-	moved, copied, left := &keyCounts{c.generation, at, c.blocks, c.pruned}, false, int64(blockKeys*len(c.blocks))
+	moved, copied, left := &keyCounts{c.generation, at, c.blocks, c.pruned}, false, v.blockSize()*int64(len(c.blocks))
 	left *= 1 + v.ks.liveBytes/max(v.counters.keys, 1)/changeCostBytes
 	for ok := m.First(); ok; ok = m.Next() {
 		if left--; left < 0 {
@@ -111,7 +119,7 @@ func (v view) countsAt(c *keyCounts, at kv.Version) (_ *keyCounts, err error) {
 		}
 	}
 	if copied {
-		moved.blocks = slices.DeleteFunc(moved.blocks, func(b block) bool { return b.keys > blockKeysMax })
+		moved.blocks = slices.DeleteFunc(moved.blocks, func(b block) bool { return b.keys > blockGrowth*v.blockSize() })
 	}
 	return moved, m.Error()
 }
@@ -173,7 +181,7 @@ func (w *countingWalk) walk(keys kv.Span) error {
 	if bytes.Compare(keys.Start, keys.End) >= 0 {
 		return nil
 	}
-	b, seen := block{Span: keys}, 0
+	b, seen, size := block{Span: keys}, int64(0), w.blockSize()
 	var prefix []byte
 	for _, p := range w.piecesIn(keys.Start, keys.End) {
 		w.it.SetBounds(p.dataSpan(keys.Start, keys.End))
@@ -183,7 +191,7 @@ func (w *countingWalk) walk(keys kv.Span) error {
 				ok = w.it.SeekGE(appendVersion(prefix, w.at))
 				continue
 			}
-			if seen++; seen%blockKeys == 0 {
+			if seen++; seen%size == 0 {
 				key, _, parsed := parseDataKey(nil, w.it.Key())
 				if !parsed {
 					return errChecksum
@@ -204,7 +212,7 @@ func (w *countingWalk) walk(keys kv.Span) error {
 			return err
 		}
 	}
-	if seen >= blockKeys {
+	if seen >= size {
 		b.End = bytes.Clone(b.End)
 		w.fresh = append(w.fresh, b)
 	}

@@ -24,7 +24,7 @@ func TestCountsAgreeWithScans(t *testing.T) {
 		s.do(0, ops[:1+rng.IntN(len(ops))]...)
 		if crowded := key(); round%25 == 10 { // one block outgrows its size, and others become empty
 			ops = []*kvpb.Op{{Kind: kvpb.OpKind_OP_DELETE_RANGE, Key: []byte(key()), EndKey: []byte("k0")}}
-			for i := range blockKeysMax {
+			for i := range blockGrowth * blockKeys {
 				ops = append(ops, put(fmt.Sprint(crowded, "/", i), "v"))
 			}
 			s.do(0, ops...)

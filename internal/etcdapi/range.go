@@ -6,7 +6,6 @@ import (
 	"context"
 	"math"
 	"slices"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -14,9 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
-	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
 // Range reads a key or a range.
@@ -181,32 +178,6 @@ func filterAndSort(r *pb.RangeRequest, resp *pb.RangeResponse) {
 			p.Value = nil
 			if r.SortTarget != pb.RangeRequest_VALUE {
 				p.Lease = 0 // as etcd 3.7, which then reads only its index
-			}
-		}
-	}
-}
-
-const (
-	// countEvery is how often the port has the keys counted, while the keyspace has at most countedBytesMax.
-	// The first count of a larger one would take many seconds that no client has asked for.
-	countEvery      = 2 * time.Second
-	countedBytesMax = 512 << 20
-)
-
-// keepCounts has this node's replica count the keys, until Shutdown. The replica remembers the counts of
-// ranges, and then only follows the changes. So the first page of a list need not walk all the others.
-func (s *Server) keepCounts() {
-	for counted := int64(0); pause.For(s.life, countEvery); {
-		info, ok := s.opts.Find(s.opts.Keyspace)
-		if !ok || s.opts.Leader(info.Shard) == 0 {
-			continue
-		}
-		stale := kv.ReadOptions{Consistency: kv.Stale}
-		now, err := s.readStatus(s.life, info.Prefix, stale)
-		if k := now.Keyspace; err == nil && k.Revision != counted && k.LiveBytes <= countedBytesMax {
-			all := &kvpb.Count{Start: append(slices.Clip(info.Prefix), 0), End: info.Span().End}
-			if _, _, err := s.opts.Gateway.ReadUnchecked(s.life, info.Prefix, &kvpb.ReadRequest{Count: all}, stale); err == nil {
-				counted = k.Revision
 			}
 		}
 	}

@@ -118,11 +118,14 @@ func putLarge(t *testing.T, client *clientv3.Client, keys int64) {
 // listLarge reads all keys at one revision as Kubernetes does, checks them, and returns the sum of their
 // revisions.
 func listLarge(t *testing.T, client *clientv3.Client, keys int64) (revisions int64) {
+	began := time.Now()
 	for i, at, from := int64(0), int64(0), "/large/"; i < keys; {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		page, err := client.Get(ctx, from, clientv3.WithRange("/large0"), clientv3.WithLimit(100), clientv3.WithRev(at))
 		cancel()
-		must(t, err)
+		if must(t, err); i == 0 {
+			t.Logf("the first page: %s", time.Since(began).Round(time.Millisecond))
+		}
 		if page.Count != keys-i || len(page.Kvs) == 0 || page.More != (int64(len(page.Kvs)) < keys-i) {
 			t.Fatalf("from key %d of %d: %d keys, count %d, more %t", i, keys, len(page.Kvs), page.Count, page.More)
 		}
