@@ -28,8 +28,7 @@ type followers struct {
 	term uint64 // of the leadership that at belongs to
 	at   map[kv.ServerID]followerAt
 
-	told   uint64 // the leader's last answer
-	toldAt time.Time
+	unanswered time.Time // since when no leader has said which entries are needed; zero after an answer
 }
 
 type followerAt struct {
@@ -136,29 +135,43 @@ func (s *logStore) neededByFollowers(term uint64) (uint64, error) {
 	return s.r.followers.needed(s.r.others(), term, first, last), err
 }
 
-// neededByMembers returns the oldest entry that another member needs. A follower asks its leader, and
-// goes by the last answer if it gets none.
+// neededByMembers returns the oldest entry that another member needs. A follower asks its leader. Without
+// an answer it keeps all entries, for followerWait at most.
 func (s *logStore) neededByMembers(inst *adapter.Instance) (uint64, error) {
 	r, f := s.r, &s.r.followers
 	if term, leads := inst.Leading(); leads {
 		return s.neededByFollowers(term)
 	}
-	var answer wire.Reader
-	if leader, ok := r.leader(); ok && r.record.Kind == Durable {
-		timeout := r.host.opts.Timing.Election + wire.Allowance(r.host.opts.Mesh, leader.Node)
-		answer.Rest, _ = inst.Call(peer.MethodLogNeeded, leader, wire.Envelope{From: r.id, To: leader}.Append(nil), timeout)
-	}
-	answer.Format()
-	index := answer.Uvarint()
+	index, answered := s.askNeeded(inst)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if answer.Done("needed entry") == nil {
-		f.told, f.toldAt = index, time.Now()
-	}
-	if f.toldAt.IsZero() || time.Since(f.toldAt) >= followerWait {
+	switch {
+	case answered:
+		f.unanswered = time.Time{}
+		return index, nil
+	case f.unanswered.IsZero():
+		f.unanswered = time.Now()
+	case time.Since(f.unanswered) >= followerWait:
 		return noEntry, nil
 	}
-	return f.told, nil
+	return 0, nil
+}
+
+func (s *logStore) askNeeded(inst *adapter.Instance) (index uint64, answered bool) {
+	r := s.r
+	leader, known := r.leader()
+	if r.record.Kind != Durable || !known {
+		return noEntry, r.record.Kind != Durable
+	}
+	timeout := r.host.opts.Timing.Election + wire.Allowance(r.host.opts.Mesh, leader.Node)
+	data, err := inst.Call(peer.MethodLogNeeded, leader, wire.Envelope{From: r.id, To: leader}.Append(nil), timeout)
+	if err != nil {
+		return noEntry, peer.LacksMethod(err)
+	}
+	in := wire.Reader{Rest: data}
+	in.Format()
+	index = in.Uvarint()
+	return index, in.Done("needed entry") == nil
 }
 
 func (r *Replica) handleLogNeeded(_ wire.Envelope, in *wire.Reader, reply func([]byte, error)) error {

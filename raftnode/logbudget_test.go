@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/peer"
 	"github.com/quorate-db/quorate/raftnode/raftlog"
 )
 
@@ -136,6 +137,24 @@ func TestNextLeaderHasTheLogForAnAbsentMember(t *testing.T) {
 		if c.converged(); received.Load() {
 			t.Error("the member received a snapshot")
 		}
+	})
+}
+
+func TestFollowerWithoutAnAnswerKeepsItsLog(t *testing.T) {
+	bubbleWith(t, 3, Durable, func(o *Options) {
+		o.LogBudget = func() LogBudget { return LogBudget{Usual: 256 << 10, Most: 64 << 20} }
+		o.Mesh = &gateMesh{Mesh: o.Mesh, drop: func(_ kv.NodeID, m peer.Method, _ []byte) bool { return m == peer.MethodLogNeeded }}
+	}, func(c *testCluster) {
+		l := c.leader()
+		for range 16 {
+			c.mustPut(l, "k", strings.Repeat("v", 64<<10))
+		}
+		follower := c.nodes[l.id.Node%3+1].host
+		if pause(2 * trimEvery); follower.LogBytes() < 1<<20 {
+			t.Errorf("it has only %d bytes", follower.LogBytes())
+		}
+		pause(followerWait)
+		c.until("the log is truncated", 2*trimEvery, func() bool { return follower.LogBytes() < 256<<10 })
 	})
 }
 

@@ -76,9 +76,11 @@ func TestTransferContinues(t *testing.T) {
 				}
 				end()
 				c.converged()
+				mu.Lock()
 				if len(indexes) != 1 || received == 0 || received > snapshotChunkBytes {
 					t.Errorf("images at %v were sent, and the last transfer had %d bytes", indexes, received)
 				}
+				mu.Unlock()
 				c.putSomewhere("k", "last")
 				for id := range c.nodes {
 					c.until("no image is kept", 2*keepLease, func() bool { return c.replica(id).snaps.needed() == noEntry })

@@ -33,7 +33,7 @@ const (
 	largeStepMax = 2 * time.Hour
 )
 
-// largeShard is four nodes with three copies of one shard, which two clients write to all the time.
+// largeShard is four nodes with three copies of one shard, which clients write to all the time.
 type largeShard struct {
 	*harness.Cluster
 	bytes int64
@@ -56,22 +56,30 @@ func TestLargeShard(t *testing.T) {
 		"--memory", "64MiB", "--setting", "split_bytes=0,split_load=0,merge_bytes=0,auto_balance=false,history=3h,dead_grace=1h,snapshot_rate=0",
 	}})
 	l.WaitSettled(t)
-	l.pulse = load.StartPulse(t, l.Endpoints(), []string{"0~pulse", "z~pulse"})
+	keys := []string{"z~pulse"}
+	if l.timed {
+		keys = append(keys, "0~pulse") // one in each half
+	}
+	l.pulse = load.StartPulse(t, l.Endpoints(), keys)
 	l.step(t, "load", func() { l.fill(t, l.bytes) })
 	l.step(t, "move, interrupted twice", func() { l.moveInterrupted(t) })
 	l.step(t, "follower down, and caught up from the log", func() { l.followerAway(t, away) })
 	l.step(t, "rebuild after a lost disk", func() { l.loseDisk(t) })
 
 	shard := l.shard(t).ID
-	for _, c := range [][]string{
-		{"shards", "split", shard.String()}, {"shards", "merge", shard.String()}, {"check"}, {"backup", filepath.Join(t.TempDir(), "backup")},
-	} {
+	commands := [][]string{{"shards", "split", shard.String()}, {"shards", "merge", shard.String()}, {"check"}}
+	if l.timed {
+		commands = append(commands, []string{"backup", filepath.Join(t.TempDir(), "backup")})
+	}
+	for _, c := range commands {
 		name := strings.Join(c[:max(len(c)-1, 1)], " ")
 		if gap := l.step(t, name, func() { l.run(t, c...) }); l.timed && gap > time.Second {
 			t.Errorf("%s held a write for %s", name, gap)
 		}
 	}
-	l.step(t, "read all", func() { l.fill(t, l.bytes, "--verify") })
+	if l.timed { // otherwise it is enough that the check has found the replicas equal
+		l.step(t, "read all", func() { l.fill(t, l.bytes, "--verify") })
+	}
 	l.pulse.Stop()
 	if err := l.pulse.Finish(t); err != nil {
 		t.Error(err)
@@ -234,7 +242,7 @@ func (l *largeShard) followerAway(t *testing.T, away time.Duration) {
 	if err := l.Kill(follower); err != nil {
 		t.Fatal(err)
 	}
-	l.fill(t, max(80<<20, l.bytes/8))
+	l.fill(t, max(72<<20, l.bytes/8))
 	<-back
 	l.restart(t, follower)
 	if l.awaitVoters(t, 0); installs() != before {

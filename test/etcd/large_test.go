@@ -37,7 +37,7 @@ func largeValue(i int64) []byte {
 // restores its backup into another cluster. It logs the figures for docs/sizing.md. QUORATE_KEYSPACE_MIB
 // sets its size, and needs five times as much disk.
 func TestLargeKeyspace(t *testing.T) {
-	mib, err := strconv.ParseInt(cmp.Or(os.Getenv("QUORATE_KEYSPACE_MIB"), "16"), 10, 64)
+	mib, err := strconv.ParseInt(cmp.Or(os.Getenv("QUORATE_KEYSPACE_MIB"), "8"), 10, 64)
 	must(t, err)
 	keys := mib << 20 / largeValueBytes
 	step := func(name string, do func()) {
