@@ -138,7 +138,7 @@ func (s *logStore) neededByFollowers(term uint64) (uint64, error) {
 // neededByMembers returns the oldest entry that another member needs. A follower asks its leader. Without
 // an answer it keeps all entries, for followerWait at most.
 func (s *logStore) neededByMembers(inst *adapter.Instance) (uint64, error) {
-	r, f := s.r, &s.r.followers
+	f := &s.r.followers
 	if term, leads := inst.Leading(); leads {
 		return s.neededByFollowers(term)
 	}

@@ -18,9 +18,10 @@ const (
 	// The leader repeats every keepEvery which image to keep. A follower keeps it for keepLease after that.
 	keepEvery = 5 * time.Second
 	keepLease = 30 * time.Second
-	// keepHold bounds each of the two waits for which writes are held, so that the voters hear of an image
-	// before they apply the entry after it.
-	keepHold = 50 * time.Millisecond
+	// Writes are held so that the voters hear of an image before they apply the entry after it: for up to
+	// keepDrain until the entries in flight are applied, and for up to keepHold until the voters answer.
+	keepDrain = 250 * time.Millisecond
+	keepHold  = 50 * time.Millisecond
 	// positionBytesMax bounds a receiver's position, which contains a key.
 	positionBytesMax = 64 << 10
 )
@@ -51,7 +52,7 @@ func (s *snapshots) openLarge() (*imageStream, error) {
 
 	s.throttle.held.Add(1)
 	defer s.throttle.held.Add(-1)
-	for began := time.Now(); time.Since(began) < keepHold; {
+	for began := time.Now(); time.Since(began) < keepDrain; {
 		if last, err := r.store.LastIndex(); err != nil || last <= r.machine.Applied().Index || !poll(r.ctx) {
 			break
 		}

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,26 +16,29 @@ import (
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
+// interruptions begin an interruption of a transfer, and return what ends it.
+var interruptions = map[string]func(c *testCluster, leader, slow kv.NodeID) (end func()){
+	"the network breaks": func(c *testCluster, _, slow kv.NodeID) func() {
+		c.net.Isolate(slow, true)
+		return c.net.Heal
+	},
+	"the receiver restarts": func(c *testCluster, _, slow kv.NodeID) func() {
+		c.down(slow)
+		return func() { c.up(slow) }
+	},
+	"the sender restarts": func(c *testCluster, leader, slow kv.NodeID) func() {
+		c.net.Isolate(slow, true)
+		c.down(leader)
+		c.up(leader)
+		c.lead(c.replica(6 - leader - slow))
+		return c.net.Heal
+	},
+}
+
 // After each kind of interruption the follower gets the rest of the same image, although the shard was
 // written to and its logs were truncated.
 func TestTransferContinues(t *testing.T) {
-	for name, interrupt := range map[string]func(c *testCluster, leader, slow kv.NodeID) (end func()){
-		"the network breaks": func(c *testCluster, _, slow kv.NodeID) func() {
-			c.net.Isolate(slow, true)
-			return c.net.Heal
-		},
-		"the receiver restarts": func(c *testCluster, _, slow kv.NodeID) func() {
-			c.down(slow)
-			return func() { c.up(slow) }
-		},
-		"the sender restarts": func(c *testCluster, leader, slow kv.NodeID) func() {
-			c.net.Isolate(slow, true)
-			c.down(leader)
-			c.up(leader)
-			c.lead(c.replica(6 - leader - slow))
-			return c.net.Heal
-		},
-	} {
+	for name, interrupt := range interruptions {
 		t.Run(name, func(t *testing.T) {
 			var mu sync.Mutex
 			indexes, chunks, received := map[uint64]bool{}, 0, int64(0)
@@ -115,4 +119,31 @@ func TestWritesDoNotOutrunATransfer(t *testing.T) {
 			pause(5 * time.Millisecond)
 		}
 	})
+}
+
+// A snapshot of one chunk that cannot be installed is not sent again at once, as if it were a question.
+func TestFailedInstallEndsTheTransfer(t *testing.T) {
+	bubble(t, 3, func(c *testCluster) {
+		l := c.leader()
+		slow := c.replica(l.id.Node%3 + 1)
+		inst, term, _ := l.leading()
+		l.snaps.mu.Lock()
+		data := l.snaps.streamLocked(share(shortImage{&testImage{applied: kv.Applied{Index: 1 << 20, Term: term}}}))
+		l.snaps.mu.Unlock()
+		l.snaps.replaceKept(data.image, time.Now())
+		began := time.Now()
+		if _, err := l.snaps.send(inst, slow.id, term, data); err == nil || time.Since(began) > time.Second {
+			t.Errorf("after %s: %v", time.Since(began), err)
+		}
+		if _ = data.Close(); l.snaps.needed() != noEntry {
+			t.Error("the image is kept for the next attempt")
+		}
+	})
+}
+
+type shortImage struct{ *testImage }
+
+func (shortImage) WriteTo(w io.Writer) (int64, error) {
+	n, err := w.Write([]byte("short"))
+	return int64(n), err
 }

@@ -44,6 +44,8 @@ type sending struct {
 	sum  hash.Hash32
 	next chunk // what follows the window; without data
 
+	suspect bool // the image could not be read or installed, so the next attempt takes a new one
+
 	flight []chunkInFlight // oldest first, at most sendWindow
 	spare  [][]byte        // buffers that no chunk needs any more
 }
@@ -85,6 +87,9 @@ func (snaps *snapshots) send(from *adapter.Instance, to kv.ServerID, term uint64
 	var answer chunkAnswer
 	if err == nil {
 		answer, err = s.run()
+	}
+	if s.suspect {
+		snaps.dropKept(data.image)
 	}
 	if hook := r.host.opts.Hooks.SnapshotSent; hook != nil {
 		hook(r.id, to.Node, int64(s.next.offset), time.Since(start), err)
@@ -137,6 +142,7 @@ func (s *sending) read() (chunk, error) {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		c.last = true
 	case err != nil:
+		s.suspect = true
 		return c, err
 	}
 	c.data = buf[:n]
@@ -247,6 +253,8 @@ func (s *sending) deliver(c *chunk) (chunkAnswer, error) {
 		case err == nil && answer.status == chunkInstalling && c.last:
 			if !installing {
 				installing, patience = true, time.Now().Add(installTimeout)
+				// Ask without the data: a receiver that has failed would take an only chunk for a new snapshot.
+				c.offset, c.data = c.end(), nil
 			}
 			wait = installPoll
 		case err == nil && answer.status == chunkNext && answer.offset >= c.end() && !c.last:
@@ -254,6 +262,7 @@ func (s *sending) deliver(c *chunk) (chunkAnswer, error) {
 		case err == nil && answer.status == chunkNext && answer.offset < c.offset:
 			return answer, fmt.Errorf("the receiver is at %d, which it had already: this is %d", answer.offset, c.offset)
 		case gaveUp(err):
+			s.suspect = installing
 			return answer, err
 		case kv.CodeOf(err) == kv.CodeStorageFull:
 			wait = fullRetry

@@ -184,16 +184,22 @@ func (l *largeShard) awaitVoters(t *testing.T, not int) {
 
 func (l *largeShard) nodeDir(i int) string { return filepath.Join(l.DataDir, localcluster.Name(i)) }
 
-// killAt kills a node once the receiver of a snapshot has so many bytes, and returns the receiver's checkpoint.
+// killAt kills a node once the receiver of a snapshot has so many bytes, and returns the receiver's
+// checkpoint. It leaves the transfer slowed to a crawl, so that the move waits however long a restart takes.
 func (l *largeShard) killAt(t *testing.T, node, receiver int, shard kv.ShardID, bytes int64) (c staging.Checkpoint) {
 	t.Helper()
 	dir := staging.In(vfs.Default, filepath.Join(l.nodeDir(receiver), "store"))
+	l.Configure(t, client.ConfigChange{SnapshotRate: new(l.bytes / 10)})
 	l.await(t, "a part of the snapshot", func(context.Context) error {
 		if c, _ = dir.Load(shard); c.Bytes < bytes {
 			return fmt.Errorf("%d of %d bytes have arrived", c.Bytes, bytes)
 		}
-		return l.Kill(node)
+		return nil
 	})
+	l.Configure(t, client.ConfigChange{SnapshotRate: new(int64(kv.SnapshotRateMin))})
+	if err := l.Kill(node); err != nil {
+		t.Fatal(err)
+	}
 	return c
 }
 
@@ -210,26 +216,32 @@ var installedBytes = regexp.MustCompile(`bytes"?[=:](\d+)`)
 func (l *largeShard) moveInterrupted(t *testing.T) {
 	leader, from, to := l.roles(t)
 	shard := l.shard(t).ID
-	l.Configure(t, client.ConfigChange{SnapshotRate: new(l.bytes / 8)}) // leaves time to interrupt it
+	l.Configure(t, client.ConfigChange{SnapshotRate: new(int64(kv.SnapshotRateMin))})
 	if _, err := l.Admin().MoveReplica(t.Context(), shard, localcluster.Name(from), localcluster.Name(to)); err != nil {
 		t.Fatal(err)
 	}
 	first := l.killAt(t, to, to, shard, l.bytes/5)
 	l.restart(t, to)
 	second := l.killAt(t, leader, to, shard, first.Bytes+l.bytes/5)
-	next := l.number(t.Context(), l.shard(t).Leader)
+	l.shard(t) // another node leads
 	l.restart(t, leader)
 	l.Configure(t, client.ConfigChange{SnapshotRate: new(int64(0))})
 	l.awaitVoters(t, from)
 	if first.Name != second.Name {
 		t.Errorf("the transfer began again after the receiver's restart: %s, then %s", first.Name, second.Name)
 	}
-	lines := l.Grep(next, "a follower has installed the state")
+	var lines []string
+	for _, i := range l.RunningNodes() {
+		lines = append(lines, slices.DeleteFunc(l.Grep(i, "a follower has installed the state"), func(line string) bool {
+			return !strings.Contains(line, "shard="+shard.String()+" ")
+		})...)
+	}
 	if len(lines) == 0 {
-		t.Fatalf("node %d has sent no snapshot", next)
+		t.Fatal("no node has sent a snapshot")
 	}
 	sent, _ := strconv.ParseInt(installedBytes.FindStringSubmatch(lines[len(lines)-1])[1], 10, 64)
-	if t.Logf("%d MiB had arrived, and the next leader sent %d MiB", second.Bytes>>20, sent>>20); sent > l.bytes-second.Bytes+l.bytes/10 {
+	t.Logf("%d MiB had arrived, and the next leader sent %d MiB", second.Bytes>>20, sent>>20)
+	if l.timed && sent > l.bytes-second.Bytes+l.bytes/10 { // on a busy machine, the restarted node may lead again
 		t.Error("the transfer began again after the sender's restart")
 	}
 }
