@@ -8,6 +8,7 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 
 	"github.com/quorate-db/quorate/internal/bench"
 )
@@ -34,7 +35,7 @@ func newEtcdDriver(groups [][]string, share bool) (*etcdDriver, error) {
 
 func (d *etcdDriver) connect() (clients []*clientv3.Client, err error) {
 	for _, endpoints := range d.groups {
-		c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second})
+		c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
 		if err != nil {
 			return nil, errors.Join(err, closeClients(clients))
 		}

@@ -99,7 +99,9 @@ func (t *trial) measure(ctx context.Context, l load) (f figure, err error) {
 	}
 	defer func() { err = errors.Join(err, release()) }()
 	cpu, others, written, start := processorTime(t.pids), otherTime(t.pids), writtenBytes(t.pids), time.Now()
-	if l.watches > 0 {
+	if l.floods {
+		f, err = flood(ctx, d, t.endpoints, l.clients, config.Duration)
+	} else if l.watches > 0 {
 		var w watchFigure
 		w, err = measurePuts(ctx, d, watchLoad{watches: l.watches, writers: l.clients}, config.Duration)
 		f = figure{opsPerSecond: w.events, p50: float64(w.p50.Microseconds()), p99: float64(w.p99.Microseconds())}

@@ -34,6 +34,7 @@ type load struct {
 	updates  bool // puts compare the key's revision first
 	pages    bool // scans are the next page of a list of all its data
 	watches  int  // if there are any, their events count, not the puts
+	floods   bool // see flood
 	thorough bool // left out by -quick
 }
 
@@ -54,7 +55,7 @@ func workload(name string) bench.Workload {
 }
 
 func suites(o options) []suite {
-	all := []suite{smallSuite(o), largeSuite(o), portSuite(o), scaleSuite(o), keyspacesSuite(o)}
+	all := []suite{smallSuite(o), largeSuite(o), portSuite(o), scaleSuite(o), keyspacesSuite(o), overloadSuite(o)}
 	for i := range all {
 		all[i].loads = slices.DeleteFunc(all[i].loads, func(l load) bool { return l.thorough && o.quick || !matches(l.name, o.load) })
 	}

@@ -59,9 +59,10 @@ type benchDriver interface {
 // running is a system's processes and a way in.
 type running struct {
 	// connect returns a driver. If shared is set, all its sessions use one client.
-	connect func(shared bool) (watchDriver, error)
-	pids    []int
-	stop    func() error
+	connect   func(shared bool) (watchDriver, error)
+	endpoints []string // of the HTTP API; nil if clients use etcd's
+	pids      []int
+	stop      func() error
 }
 
 // quorateSpec describes a cluster of Quorate.
@@ -111,9 +112,10 @@ func (q quorateSpec) system(o options) system {
 			return c.StopAll(ctx)
 		}}
 		r.connect = func(shared bool) (watchDriver, error) { return newQuorateDriver(c.Endpoints(), shared) }
+		r.endpoints = c.Endpoints()
 		if err = startQuorate(ctx, c); err == nil && q.keyspaces > 0 {
 			err = ports.create(ctx, c)
-			r.connect = ports.connect
+			r.connect, r.endpoints = ports.connect, nil
 		}
 		if err != nil {
 			return nil, errors.Join(err, r.stop())
