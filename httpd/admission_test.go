@@ -153,7 +153,7 @@ func TestBodyBytesPerAddress(t *testing.T) {
 // Clients that do not read large answers hold their bytes, which are limited.
 func TestSlowReadersHoldBoundedBytes(t *testing.T) {
 	const size = 4 << 20
-	r := newRig(t, func(o *Options) { o.Limits.AnswerBytesPerClient = 3 * size })
+	r := newRig(t, withResponseLimits(3*size, time.Hour))
 	r.want(r.do("PUT", keyPrefix+"k", strings.Repeat("v", size)), 201)
 	var slow []*conn
 	for range 3 {

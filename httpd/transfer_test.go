@@ -9,6 +9,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"github.com/quorate-db/quorate/internal/gateway"
 )
 
 // More uploads than fit into the budget wait for one another, whether or not they declare their length.
@@ -51,7 +54,7 @@ func (r *rig) clientWaits() bool { return r.server.gateway.Figures().Queued > 0 
 // A download without room waits for it, and then answers with the value that the key has by then.
 func TestDownloadWaits(t *testing.T) {
 	const size = 4 << 20
-	r := newRig(t, func(o *Options) { o.Limits.AnswerBytesPerClient = size })
+	r := newRig(t, withResponseLimits(size, time.Hour))
 	r.want(r.do("PUT", keyPrefix+"k", strings.Repeat("v", size)), 201)
 	slow := r.dial()
 	if err := slow.Conn.(*net.TCPConn).SetReadBuffer(16 << 10); err != nil { // otherwise the system buffers the whole answer
@@ -68,4 +71,52 @@ func TestDownloadWaits(t *testing.T) {
 		t.Errorf("%d, %d bytes: %.100s", a.status, len(a.body), a.body)
 	}
 	waitFor(t, func() bool { return r.server.gateway.Figures().AnswerBytes == 0 })
+}
+
+// withResponseLimits sets the bytes of responses of one address, and when its readers count as stalled.
+func withResponseLimits(bytes int64, stallTime time.Duration) func(*Options) {
+	return func(o *Options) {
+		o.Gateway = gateway.New(gateway.Options{Data: o.Data, Limits: gateway.Limits{AnswerBytesPerClient: bytes, StallTime: stallTime}})
+	}
+}
+
+// A download that has stalled is ended when another one needs its room, over either protocol.
+func TestStalledDownloadGivesWay(t *testing.T) {
+	const size = 4 << 20
+	for _, http2 := range []bool{false, true} {
+		server, config := testTLS(t)
+		r := newRig(t, withResponseLimits(size, 300*time.Millisecond), func(o *Options) { o.TLS = server })
+		narrow := !http2 // the first connection; HTTP/2 has the window of its stream
+		transport := &http.Transport{
+			TLSClientConfig: config, ForceAttemptHTTP2: http2, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10},
+			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+				c, err := new(net.Dialer).DialContext(ctx, network, address)
+				if err == nil && narrow {
+					narrow = false
+					err = c.(*net.TCPConn).SetReadBuffer(16 << 10) // otherwise the system buffers the whole response
+				}
+				return c, err
+			},
+		}
+		send := func(method string, body io.Reader) *http.Response {
+			req, err := http.NewRequest(method, "https://"+r.addr+keyPrefix+"k", body)
+			if err != nil {
+				t.Fatal(err)
+			}
+			resp, err := transport.RoundTrip(req)
+			if err != nil || resp.StatusCode/100 != 2 || (resp.ProtoMajor == 2) != http2 {
+				t.Fatalf("%s: %+v, %v", method, resp, err)
+			}
+			return resp
+		}
+		_ = send("PUT", strings.NewReader(strings.Repeat("v", size))).Body.Close()
+		stalled, healthy := send("GET", nil), send("GET", nil)
+		if n, err := io.Copy(io.Discard, healthy.Body); n != size {
+			t.Errorf("HTTP/2 %t: the second download has %d bytes: %v", http2, n, err)
+		}
+		if n, err := io.Copy(io.Discard, stalled.Body); err == nil {
+			t.Errorf("HTTP/2 %t: the stalled download was kept, and has %d bytes", http2, n)
+		}
+		transport.CloseIdleConnections()
+	}
 }

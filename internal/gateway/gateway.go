@@ -83,7 +83,7 @@ func New(opts Options) *Gateway {
 		answers:     byteBudget{max: l.AnswerBytesInFlight},
 		ranges:      byteBudget{max: l.RangeBytes},
 		drain:       make(chan struct{}),
-		outboxes:    outboxes{further: byteBudget{max: l.AnswerBytesInFlight / 2}},
+		outboxes:    outboxes{further: byteBudget{max: l.AnswerBytesInFlight / 2}, stallTime: l.StallTime},
 	}
 }
 

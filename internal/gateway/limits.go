@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"cmp"
 	"runtime"
+	"time"
 
 	"github.com/quorate-db/quorate/kv"
 )
@@ -16,7 +18,9 @@ type Limits struct {
 	BodyBytesInFlight int64 // request bodies held
 	// AnswerBytesInFlight bounds answers to reads that are held, small ones apart.
 	AnswerBytesInFlight int64
-	RangeBytes          int64 // see holdRange
+	// StallTime is after how long without reading a client may be disconnected: see outbox.go.
+	StallTime  time.Duration
+	RangeBytes int64 // see holdRange
 
 	Connections        int // of clients
 	ConnectionsReserve int // in addition, for requests that are not about keys
@@ -41,6 +45,7 @@ func (l *Limits) setDefaults() {
 	setDefault(&l.ProbesInFlight, kv.ProbesInFlightMax)
 	setDefault(&l.BodyBytesInFlight, kv.BodyBytesInFlightMax)
 	setDefault(&l.AnswerBytesInFlight, kv.AnswerBytesInFlightMax)
+	l.StallTime = cmp.Or(l.StallTime, stallTime)
 	setDefault(&l.RangeBytes, RangeBytesMax)
 	// A node that has no descriptors left for its files dies.
 	room := min(kv.ConnectionsMax, descriptors()/2)

@@ -15,7 +15,7 @@ import (
 const (
 	// PieceBytes is how much of a response an edge writes before it reports progress.
 	PieceBytes = 64 << 10
-	// stallTime is after how long without progress a client counts as stalled.
+	// stallTime is the default of Limits.StallTime.
 	stallTime = time.Second
 	// unblockingBytes is the size up to which every server buffers a response, so that writing cannot block.
 	unblockingBytes = 2 << 10
@@ -25,7 +25,8 @@ const (
 
 // outboxes lists the outboxes whose clients have something to read.
 type outboxes struct {
-	further byteBudget // see room
+	further   byteBudget // see room
+	stallTime time.Duration
 
 	mu      sync.Mutex
 	waiting list.List        // of *Outbox, by their last progress
@@ -184,7 +185,7 @@ func (o *Outbox) disconnectLocked() {
 func (all *outboxes) evict(need int64, holds func(*Outbox) int64) (found bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	stalled := time.Now().Add(-stallTime)
+	stalled := time.Now().Add(-all.stallTime)
 	for e := all.waiting.Front(); e != nil && need > 0; {
 		o := e.Value.(*Outbox)
 		if e = e.Next(); o.since.After(stalled) {
