@@ -85,9 +85,10 @@ func TestTokens(t *testing.T) {
 	for i := 1; i <= g.Size; i++ {
 		app := g.as(t, i, made.Secret)
 		apps = append(apps, app)
-		if _, err := app.Put(t.Context(), fmt.Sprintf("app/%d", i), []byte("v"), client.PutOptions{}); err != nil {
-			t.Errorf("node %d: %v", i, err)
-		}
+		harness.Eventually(t, "the node accepts the token", func(ctx context.Context) error {
+			_, err := app.Put(ctx, fmt.Sprintf("app/%d", i), []byte("v"), client.PutOptions{})
+			return err
+		})
 		if _, err := app.Put(t.Context(), "other", []byte("v"), client.PutOptions{}); client.CodeOf(err) != kv.CodeForbidden {
 			t.Errorf("node %d: %v", i, err)
 		}
