@@ -40,6 +40,12 @@ func (m *sentMesh) Send(to kv.NodeID, _ peer.Method, req []byte, _ time.Time, do
 	m.sent = append(m.sent, sentMessage{to: to, req: req, at: time.Now()})
 }
 
+func (m *sentMesh) messages() []sentMessage {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.sent)
+}
+
 func (m *sentMesh) Dial(context.Context, string, peer.Method, []byte) (kv.NodeID, []byte, error) {
 	return 0, nil, errors.ErrUnsupported
 }
@@ -78,14 +84,14 @@ func TestHeldMessagesLeaveTogether(t *testing.T) {
 		time.Sleep(testGather)
 		synctest.Wait()
 		moments := map[time.Time]int{}
-		for _, s := range mesh.sent {
+		for _, s := range mesh.messages() {
 			moments[s.at]++
 			if waited := s.at.Sub(began[s.req[0]]); waited <= 0 || waited > testGather {
 				t.Errorf("message %d waited %s", s.req[0], waited)
 			}
 		}
-		if len(mesh.sent) != 40 || len(moments) > 3 {
-			t.Errorf("%d messages were sent at %d different times", len(mesh.sent), len(moments))
+		if len(mesh.messages()) != 40 || len(moments) > 3 {
+			t.Errorf("%d messages were sent at %d different times", len(mesh.messages()), len(moments))
 		}
 	})
 }
@@ -102,8 +108,8 @@ func TestHeldMessageOfAMuteReplicaIsNotSent(t *testing.T) {
 		tr.Replica.(*testReplica).mute.Store(true)
 		time.Sleep(testGather)
 		synctest.Wait()
-		if len(mesh.sent) != 0 || len(answers) != 1 || !errors.Is(answers[0], errMute) {
-			t.Errorf("sent %d messages, answered %v", len(mesh.sent), answers)
+		if len(mesh.messages()) != 0 || len(answers) != 1 || !errors.Is(answers[0], errMute) {
+			t.Errorf("sent %d messages, answered %v", len(mesh.messages()), answers)
 		}
 	})
 }
@@ -117,8 +123,8 @@ func TestClosedGathererHoldsNothing(t *testing.T) {
 		g.send(2, heldMessage{t: tr})
 		g.Close()
 		g.send(2, heldMessage{t: tr})
-		if len(mesh.sent) != 2 {
-			t.Errorf("%d messages were sent, want 2", len(mesh.sent))
+		if len(mesh.messages()) != 2 {
+			t.Errorf("%d messages were sent, want 2", len(mesh.messages()))
 		}
 	})
 }
@@ -132,8 +138,8 @@ func TestGathererIsBounded(t *testing.T) {
 		for range gatheredMax {
 			g.send(2, heldMessage{t: tr})
 		}
-		if len(mesh.sent) != gatheredMax {
-			t.Errorf("%d messages were sent, want %d", len(mesh.sent), gatheredMax)
+		if len(mesh.messages()) != gatheredMax {
+			t.Errorf("%d messages were sent, want %d", len(mesh.messages()), gatheredMax)
 		}
 		g.Close()
 	})
@@ -165,15 +171,15 @@ func TestPipelineHoldsBackWhatTellsNothing(t *testing.T) {
 			if _, err := p.AppendEntries(m, &raft.AppendEntriesResponse{}); err != nil {
 				t.Fatal(err)
 			}
-			if len(mesh.sent) != step.left {
-				t.Fatalf("after step %d: %d messages were sent, want %d", i, len(mesh.sent), step.left)
+			if len(mesh.messages()) != step.left {
+				t.Fatalf("after step %d: %d messages were sent, want %d", i, len(mesh.messages()), step.left)
 			}
 			time.Sleep(3 * time.Millisecond)
 		}
 		time.Sleep(testGather)
 		synctest.Wait()
 		var commits []uint64
-		for _, s := range mesh.sent {
+		for _, s := range mesh.messages() {
 			in := &wire.Reader{Rest: s.req}
 			m, err := DecodeAppend(in, in.Envelope())
 			if err != nil {
@@ -202,8 +208,8 @@ func TestPipelineWaitsForNoHeldMessage(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		if len(mesh.sent) != pipelineWindow {
-			t.Errorf("%d messages were sent while the next waits for room, want %d", len(mesh.sent), pipelineWindow)
+		if len(mesh.messages()) != pipelineWindow {
+			t.Errorf("%d messages were sent while the next waits for room, want %d", len(mesh.messages()), pipelineWindow)
 		}
 	})
 }
