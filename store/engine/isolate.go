@@ -33,6 +33,9 @@ const (
 	isolateEvery = 5 * time.Second
 	// isolatedMax bounds the damaged parts that get boundaries.
 	isolatedMax = 32
+	// boundaryAttempts bounds the attempts to set one boundary, which are boundaryPause apart.
+	boundaryAttempts = 5
+	boundaryPause    = 20 * time.Millisecond
 	// pebbleLevels is the number of Pebble's levels.
 	pebbleLevels = 7
 )
@@ -99,19 +102,32 @@ func (e *pebbleEngine) isolate(damage []Damage) error {
 	return err
 }
 
+// setBoundary splits all levels at a key. A compaction that runs across the key keeps the boundary's tables in
+// level 0, and the excise itself may start one. It soon fails and pauses, so a later attempt succeeds.
 func (e *pebbleEngine) setBoundary(key []byte) error {
 	span := pebble.KeyRange{Start: key, End: e.after(key)}
-	if err := e.db.Excise(context.Background(), span); err != nil {
-		return err
-	}
-	// Each table goes to the lowest level in use that is above the one before.
-	for range pebbleLevels {
-		stats, err := e.ingestBoundary(span)
-		if err != nil || stats.ApproxIngestedIntoL0Bytes > 0 {
+	for attempt := 1; ; attempt++ {
+		below, err := e.splitLevels(span)
+		if err != nil || below > 0 || attempt == boundaryAttempts {
 			return err
 		}
+		time.Sleep(boundaryPause)
 	}
-	return nil
+}
+
+// splitLevels returns how many levels below level 0 have received a table for a boundary.
+func (e *pebbleEngine) splitLevels(span pebble.KeyRange) (below int, err error) {
+	if err := e.db.Excise(context.Background(), span); err != nil {
+		return 0, err
+	}
+	// Each table goes to the lowest level in use that is above the one before.
+	for ; below < pebbleLevels; below++ {
+		stats, err := e.ingestBoundary(span)
+		if err != nil || stats.ApproxIngestedIntoL0Bytes > 0 {
+			return below, err
+		}
+	}
+	return below, nil
 }
 
 func (e *pebbleEngine) ingestBoundary(span pebble.KeyRange) (stats pebble.IngestOperationStats, err error) {
