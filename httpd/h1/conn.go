@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/socket"
 )
 
 const (
@@ -60,9 +62,9 @@ const (
 )
 
 func newConn(s *Server, nc *net.TCPConn) *conn {
-	c := &conn{s: s, nc: nc, tcp: nc, buf: make([]byte, bufferFirst)}
+	c := &conn{s: s, nc: socket.Direct(nc), tcp: nc, buf: make([]byte, bufferFirst)}
 	if s.opts.TLS != nil {
-		c.secure = tls.Server(nc, s.opts.TLS)
+		c.secure = tls.Server(c.nc, s.opts.TLS)
 		c.nc = c.secure
 	}
 	c.ctx, c.cancel = context.WithCancel(s.http.ConnContext(context.Background(), nc))

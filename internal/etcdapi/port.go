@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/quorate-db/quorate/internal/gateway"
+	"github.com/quorate-db/quorate/internal/socket"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -80,17 +81,18 @@ func (s *Server) accept(l net.Listener, toGRPC, toHTTP *queue) {
 	var greeting sync.WaitGroup
 	defer greeting.Wait()
 	for g := s.opts.Gateway; ; {
-		socket, err := l.Accept()
+		accepted, err := l.Accept()
 		switch {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
 			time.Sleep(acceptPause)
-		case !g.Admit(socket):
-			_ = socket.Close()
+		case !g.Admit(accepted):
+			_ = accepted.Close()
 		default:
 			greeting.Go(func() {
-				c, onlyGRPC, err := s.greet(&conn{Conn: socket, client: client{Addr: socket.RemoteAddr(), place: g.PlaceOf(socket), socket: socket}, gateway: g})
+				from := client{Addr: accepted.RemoteAddr(), place: g.PlaceOf(accepted), socket: accepted}
+				c, onlyGRPC, err := s.greet(&conn{Conn: socket.Direct(accepted), client: from, gateway: g})
 				switch {
 				case err != nil:
 					_ = c.Close()

@@ -4,6 +4,8 @@ import (
 	"net"
 	"sync"
 	"syscall"
+
+	"github.com/quorate-db/quorate/internal/socket"
 )
 
 // corkBytesMax bounds what a cork holds back.
@@ -24,7 +26,7 @@ type cork struct {
 }
 
 func newCork(conn net.Conn) *cork {
-	c := &cork{Conn: conn}
+	c := &cork{Conn: socket.Direct(conn)}
 	c.write = c.writeOnce
 	if s, ok := conn.(syscall.Conn); ok {
 		c.raw, _ = s.SyscallConn()
