@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/pause"
@@ -16,6 +17,11 @@ const (
 	recentBytes = 8 << 20
 	// retryPause is how long a feed or a stream waits after a failed read.
 	retryPause = 100 * time.Millisecond
+	// A response costs far more than another event in it. So a stream that has sent events rests for
+	// restPerWatch for each watch of the port that got the same change, and then sends all that came meanwhile.
+	restPerWatch = 100 * time.Microsecond
+	restMin      = time.Millisecond
+	restMax      = 20 * time.Millisecond
 )
 
 // feed follows all changes of the keyspace for all watches of the port. It never waits for a client, and
@@ -26,6 +32,7 @@ type feed struct {
 	prefix  []byte
 	streams int // guarded by feeds.mu
 	stop    func()
+	fanOut  atomic.Int64 // the most watches that one of the latest changes concerned
 
 	mu      sync.Mutex
 	recent  recent
@@ -143,13 +150,26 @@ func (f *feed) publish(changes []*kvpb.Change) {
 		r.after, r.changes = r.changes[0].Item.Revision, r.changes[1:]
 	}
 	r.changes, r.through = append(r.changes, changes...), changes[len(changes)-1].Item.Revision
+	var fanOut int64
 	for _, change := range changes {
 		f.bytes += sizeOf(change)
+		var concerned int64
 		for n := range f.watches.of(change.Item.Key) {
 			n.markDue(change.Item.Revision)
+			concerned++
 		}
+		fanOut = max(fanOut, concerned)
 	}
+	f.fanOut.Store(fanOut)
 	f.wakeEager()
+}
+
+// rest returns how long a stream waits after it has sent events; 0 if that would save little.
+func (f *feed) rest() time.Duration {
+	if d := time.Duration(f.fanOut.Load()) * restPerWatch; d >= restMin {
+		return min(d, restMax)
+	}
+	return 0
 }
 
 func sizeOf(change *kvpb.Change) int {

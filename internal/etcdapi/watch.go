@@ -98,6 +98,8 @@ func (w *watchStream) close() {
 func (w *watchStream) run(requests <-chan received[*pb.WatchRequest], brief bool) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
+	wake, rested := w.inbox.wake, time.NewTimer(restMax)
+	defer rested.Stop()
 	err := w.checkAccess()
 	for err == nil && (!brief || requests != nil || len(w.watches) > 0) {
 		select {
@@ -107,8 +109,14 @@ func (w *watchStream) run(requests <-chan received[*pb.WatchRequest], brief bool
 			} else if err == nil {
 				err = w.handle(r.message)
 			}
-		case <-w.inbox.wake:
+		case <-wake:
 			err = w.sendRecent(nil)
+			if rest := w.feed.rest(); rest > 0 {
+				wake = nil
+				rested.Reset(rest)
+			}
+		case <-rested.C:
+			wake = w.inbox.wake
 		case <-w.history.turn:
 			err = w.sendHistory()
 		case <-tick.C:

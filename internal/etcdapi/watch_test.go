@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/quorate-db/quorate/internal/gateway"
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
 // watcher is the client of a stream. It notes the revisions of each watch's events.
@@ -195,6 +197,25 @@ func TestWatchIndexFindsExactlyTheWatchesOfAKey(t *testing.T) {
 		want := slices.DeleteFunc(slices.Clone(all), func(n *watch) bool { return !n.span.Contains(k) })
 		if len(got) != len(want) || slices.ContainsFunc(want, func(n *watch) bool { return !slices.Contains(got, n) }) {
 			t.Fatalf("%q has %d watches, want %d", k, len(got), len(want))
+		}
+	}
+}
+
+func TestStreamsRestByTheWatchesOfAChange(t *testing.T) {
+	t.Parallel()
+	f, in := &feed{}, &inbox{wake: make(chan struct{}, 1)}
+	for key, watches := range map[string]int{"one": 1, "some": 30, "many": 5000} {
+		for range watches {
+			f.add(&watch{inbox: in, span: kv.KeySpan([]byte(key)), next: 1})
+		}
+	}
+	for i, c := range []struct {
+		key  string
+		want time.Duration
+	}{{"one", 0}, {"some", 30 * restPerWatch}, {"some", 30 * restPerWatch}, {"many", restMax}, {"none", 0}} {
+		f.publish([]*kvpb.Change{{Item: &kvpb.Item{Key: []byte(c.key), Revision: int64(i + 1)}}})
+		if got := f.rest(); got != c.want {
+			t.Errorf("after change %d, of %q: a rest of %s, want %s", i, c.key, got, c.want)
 		}
 	}
 }
