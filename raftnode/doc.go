@@ -34,6 +34,7 @@
 //
 //	handlers.go                   receive requests; decide on votes
 //	sleep.go                      heartbeats of idle shards (R19)
+//	lateness.go                   timeouts on a node without CPU time
 //	internal/adapter              run the library; send and batch its requests
 //	internal/wire                 encoding
 //

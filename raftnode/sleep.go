@@ -18,6 +18,8 @@ func (h *Host) keepBeating() {
 	for {
 		select {
 		case <-timer.C:
+		case <-h.excuseSilence():
+			continue
 		case <-h.shared.stopped:
 			return
 		}

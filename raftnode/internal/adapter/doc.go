@@ -7,6 +7,7 @@
 //	transport.go, pipeline.go     send the library's messages
 //	gather.go                     batch messages to one peer
 //	sleep.go, park.go             idle leaders and followers (R19)
+//	excuse.go                     leaders and followers on a node without CPU time
 //	append.go, configuration.go   encode and check entries and members
 //	log.go, ownlog.go             the library's log; write the leader's while followers write theirs
 //	machine.go                    the library's state machine and snapshot store

@@ -36,9 +36,10 @@ type pipeline struct {
 	inFlight     int
 	bytes        int
 	failed       bool
-	refused      bool   // the follower has refused an append; the library then stops reading answers
-	acknowledged uint64 // the newest entry that the follower has confirmed
-	committed    uint64 // the newest commit index that it has confirmed
+	refused      bool      // the follower has refused an append; the library then stops reading answers
+	acknowledged uint64    // the newest entry that the follower has confirmed
+	committed    uint64    // the newest commit index that it has confirmed
+	heard        time.Time // when it has last accepted an append or a beat
 }
 
 func newPipeline(t *transport, e wire.Envelope) *pipeline {
@@ -46,6 +47,7 @@ func newPipeline(t *transport, e wire.Envelope) *pipeline {
 		t:       t,
 		e:       e,
 		active:  time.Now(),
+		heard:   time.Now(), // the library opens a pipeline after a success
 		answers: make(chan raft.AppendFuture, pipelineBacklog),
 		room:    make(chan struct{}, 1),
 	}
@@ -74,6 +76,7 @@ func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
 // Close makes later sends fail. Later answers are dropped.
 func (p *pipeline) Close() error {
 	p.fail()
+	p.t.open.remove(p)
 	return nil
 }
 
@@ -125,15 +128,11 @@ func (p *pipeline) confirmed(index uint64) bool {
 // sleep blocks while the link sleeps (R19), and reports whether the log has grown. If not, the follower
 // may have refused a beat, so the next append must leave at once.
 func (p *pipeline) sleep(m *raft.AppendEntriesRequest) (grown bool) {
-	accepted := &appendFuture{
-		start: time.Now(), req: m, resp: &raft.AppendEntriesResponse{Term: m.Term, Success: true}, done: make(chan struct{}),
-	}
-	close(accepted.done)
 	p.t.sleep(wire.Beat{Envelope: p.e, Term: m.Term, Index: m.PrevLogEntry}, func() bool {
-		select {
-		case p.answers <- accepted:
-		default:
-		}
+		p.mu.Lock()
+		p.heard = time.Now()
+		p.renewLocked()
+		p.mu.Unlock()
 		return p.confirmed(m.PrevLogEntry)
 	}, nil)
 	p.sent, p.active = 0, time.Now()
@@ -188,7 +187,7 @@ func (p *pipeline) leave(bytes int, f *appendFuture) {
 	p.failed = p.failed || f.err != nil
 	p.refused = p.refused || !f.resp.Success
 	if f.resp.Success {
-		p.committed = max(p.committed, f.req.LeaderCommitIndex)
+		p.committed, p.heard = max(p.committed, f.req.LeaderCommitIndex), time.Now()
 	}
 	if n := len(f.req.Entries); n > 0 && f.resp.Success {
 		last := f.req.Entries[n-1].Index

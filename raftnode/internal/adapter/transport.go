@@ -22,6 +22,7 @@ type transport struct {
 	owner  atomic.Pointer[Instance] // nil until it has started
 	inbox  *inbox
 	asleep sleepers
+	open   pipelines
 	stop   chan struct{} // closed when the instance stops, which ends all waits for answers
 }
 
@@ -298,7 +299,9 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 	if err != nil {
 		return nil, err
 	}
-	return newPipeline(t, e), nil
+	p := newPipeline(t, e)
+	t.open.add(p)
+	return p, nil
 }
 
 // Call sends a message in the replica's name, and waits for the response, the timeout, or the stop of the
