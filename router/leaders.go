@@ -90,7 +90,7 @@ func (r *Router) pollLeader(ctx context.Context, d *kvpb.ShardDescriptor, node k
 	p.ctx, p.cancel = context.WithTimeout(ctx, timeout)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.timer = time.AfterFunc(r.timing.LeaderPoll, p.poll)
+	p.timer = time.AfterFunc(p.interval(), p.poll)
 	return p
 }
 
@@ -118,7 +118,15 @@ func (p *leaderPoll) poll() {
 		p.cancel()
 		return
 	}
-	p.timer.Reset(p.r.timing.LeaderPoll)
+	p.timer.Reset(p.interval())
+}
+
+// interval is longer on a crowded node, where nearly all requests would poll.
+func (p *leaderPoll) interval() time.Duration {
+	if p.r.queue.Crowded() {
+		return 4 * p.r.timing.LeaderPoll
+	}
+	return p.r.timing.LeaderPoll
 }
 
 // newLeader reports whether another node has become leader since the attempt began.

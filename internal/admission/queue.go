@@ -17,6 +17,9 @@ const (
 	WaitMax = 1300 * time.Millisecond
 	// forwardedWaitMax is the same for a forwarded request, which may have waited at its own node already.
 	forwardedWaitMax = 600 * time.Millisecond
+	// waitsPerRefusal is how often a request waits for a processor on its way to a refusal. That time counts
+	// as part of its wait, or its client would give up first and connect again, which costs more.
+	waitsPerRefusal = 3
 	// serviceMax is the time that a request needs after its wait, if its deadline leaves that much.
 	serviceMax = 2 * latencyTarget
 	// epoch is the least time for which an admitted request counts (invariant 3).
@@ -152,8 +155,9 @@ func (q *Queue) Enter(ctx context.Context, r Request) (Ticket, error) {
 	w := q.newWaiter()
 	defer q.waiters.Put(w)
 	q.mu.Lock()
+	wait := max(r.waitMax()-waitsPerRefusal*q.delayLocked(began), r.waitMax()/2)
 	if w.cost, w.staleAt = r.Cost, (time.Time{}); r.Forwarded || !r.Waits() || l.shedders.impatient(r.Sender, began) {
-		w.staleAt = began.Add(r.waitMax() * 2 / 3)
+		w.staleAt = began.Add(wait * 2 / 3)
 	}
 	l.flows.add(r.Sender, l.shedders.has(r.Sender, began), w, began)
 	l.waiting.Add(1)
@@ -163,7 +167,7 @@ func (q *Queue) Enter(ctx context.Context, r Request) (Ticket, error) {
 	q.dispatchLocked(began)
 	q.mu.Unlock()
 
-	why := q.await(ctx, &r, w, began)
+	why := q.await(ctx, &r, w, began, wait)
 
 	now := time.Now()
 	q.mu.Lock()
@@ -190,12 +194,12 @@ func (q *Queue) newWaiter() *waiter {
 }
 
 // await returns when a request was admitted, or with the reason why it should wait no longer.
-func (q *Queue) await(ctx context.Context, r *Request, w *waiter, began time.Time) Reason {
+func (q *Queue) await(ctx context.Context, r *Request, w *waiter, began time.Time, wait time.Duration) Reason {
 	ofContext, _ := ctx.Deadline()
 	deadline := cmp.Or(r.Deadline, ofContext, began.Add(kv.RequestTimeoutMax))
 	deadline = deadline.Add(-min(deadline.Sub(began)/2, serviceMax))
 	timer := w.timer
-	timer.Reset(min(r.waitMax(), deadline.Sub(began)))
+	timer.Reset(min(wait, deadline.Sub(began)))
 	defer timer.Stop()
 	for {
 		select {

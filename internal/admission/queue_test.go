@@ -297,6 +297,24 @@ func TestHowLongARequestWaits(t *testing.T) {
 	}
 }
 
+func TestLateNodeRefusesSooner(t *testing.T) {
+	for delay, want := range map[time.Duration]time.Duration{
+		100 * time.Millisecond: WaitMax - waitsPerRefusal*100*time.Millisecond,
+		time.Second:            WaitMax / 2,
+	} {
+		onNode(t, func(t *testing.T, n *node) {
+			block(n, Request{})
+			n.mu.Lock()
+			n.limiter.delay = delay
+			n.mu.Unlock()
+			began := time.Now()
+			if _, err := n.Enter(n.ctx, Request{}); err == nil || time.Since(began) != want {
+				t.Errorf("with a delay of %s: after %s, want %s: %v", delay, time.Since(began), want, err)
+			}
+		})
+	}
+}
+
 func TestForwardedRequestsDoNotWaitForOwnOnes(t *testing.T) {
 	onNode(t, func(t *testing.T, n *node) {
 		block(n, Request{})
