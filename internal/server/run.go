@@ -65,7 +65,7 @@ func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
 
 		Problems: p.problems,
 		Metrics:  p.metricsText,
-		Pressure: newCollector(config.Memory).relax,
+		Pressure: relieve(config.Memory),
 	})
 	if err != nil {
 		return errors.Join(err, ignoreClosed(peers.Close()))
