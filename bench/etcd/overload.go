@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/bench"
+	"github.com/quorate-db/quorate/internal/pause"
 )
 
 const (
@@ -81,7 +82,7 @@ func flood(ctx context.Context, d bench.Driver, endpoints []string, clients int,
 				put, done = plainPut(endpoints[i%len(endpoints)])
 				defer done()
 			}
-			for wait := rand.N(floodRamp); sleep(ctx, wait); {
+			for wait := rand.N(floodRamp); pause.For(ctx, wait); {
 				count := &served
 				if wait = 0; putInTime(ctx, put) != nil {
 					count, wait = &failed, time.Second/2+rand.N(time.Second)
@@ -101,15 +102,6 @@ func putInTime(ctx context.Context, put func(context.Context, string, []byte) er
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	return put(ctx, fmt.Sprintf("%c%d", letters[rand.N(len(letters))], rand.N(1000)), make([]byte, 100))
-}
-
-// sleep reports whether ctx has outlasted d.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 func overloadTables(res *results, o options) string {

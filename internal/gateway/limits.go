@@ -38,30 +38,24 @@ type Limits struct {
 }
 
 func (l *Limits) setDefaults() {
-	setDefault(&l.DataInFlight, kv.RequestsInFlightMax)
-	setDefault(&l.ControlInFlight, kv.ControlInFlightMax)
-	setDefault(&l.StreamsInFlight, kv.StreamsInFlightMax)
-	setDefault(&l.WatchesInFlight, kv.WatchesInFlightMax)
-	setDefault(&l.ProbesInFlight, kv.ProbesInFlightMax)
-	setDefault(&l.BodyBytesInFlight, kv.BodyBytesInFlightMax)
-	setDefault(&l.AnswerBytesInFlight, kv.AnswerBytesInFlightMax)
+	l.DataInFlight = cmp.Or(l.DataInFlight, kv.RequestsInFlightMax)
+	l.ControlInFlight = cmp.Or(l.ControlInFlight, kv.ControlInFlightMax)
+	l.StreamsInFlight = cmp.Or(l.StreamsInFlight, kv.StreamsInFlightMax)
+	l.WatchesInFlight = cmp.Or(l.WatchesInFlight, kv.WatchesInFlightMax)
+	l.ProbesInFlight = cmp.Or(l.ProbesInFlight, kv.ProbesInFlightMax)
+	l.BodyBytesInFlight = cmp.Or(l.BodyBytesInFlight, kv.BodyBytesInFlightMax)
+	l.AnswerBytesInFlight = cmp.Or(l.AnswerBytesInFlight, kv.AnswerBytesInFlightMax)
 	l.StallTime = cmp.Or(l.StallTime, stallTime)
-	setDefault(&l.RangeBytes, RangeBytesMax)
+	l.RangeBytes = cmp.Or(l.RangeBytes, RangeBytesMax)
 	// A node that has no descriptors left for its files dies.
 	room := min(kv.ConnectionsMax, descriptors()/2)
-	setDefault(&l.Connections, room)
-	setDefault(&l.ConnectionsPerClient, min(kv.ConnectionsPerClientMax, max(1, room/2)))
-	setDefault(&l.ConnectionsReserve, kv.ConnectionsReserve)
-	setDefault(&l.DataPerClient, kv.RequestsPerClientMax)
-	setDefault(&l.StreamsPerClient, kv.StreamsPerClientMax)
-	setDefault(&l.WatchesPerClient, kv.WatchesPerClientMax)
-	setDefault(&l.BodyBytesPerClient, kv.BodyBytesPerClientMax)
-	setDefault(&l.AnswerBytesPerClient, kv.AnswerBytesPerClientMax)
-	setDefault(&l.LargeBytesPerClient, int64(runtime.GOMAXPROCS(0))*kv.LargeBytesPerProcessor)
-}
-
-func setDefault[T int | int64](v *T, fallback T) {
-	if *v == 0 {
-		*v = fallback
-	}
+	l.Connections = cmp.Or(l.Connections, room)
+	l.ConnectionsPerClient = cmp.Or(l.ConnectionsPerClient, min(kv.ConnectionsPerClientMax, max(1, room/2)))
+	l.ConnectionsReserve = cmp.Or(l.ConnectionsReserve, kv.ConnectionsReserve)
+	l.DataPerClient = cmp.Or(l.DataPerClient, kv.RequestsPerClientMax)
+	l.StreamsPerClient = cmp.Or(l.StreamsPerClient, kv.StreamsPerClientMax)
+	l.WatchesPerClient = cmp.Or(l.WatchesPerClient, kv.WatchesPerClientMax)
+	l.BodyBytesPerClient = cmp.Or(l.BodyBytesPerClient, kv.BodyBytesPerClientMax)
+	l.AnswerBytesPerClient = cmp.Or(l.AnswerBytesPerClient, kv.AnswerBytesPerClientMax)
+	l.LargeBytesPerClient = cmp.Or(l.LargeBytesPerClient, int64(runtime.GOMAXPROCS(0))*kv.LargeBytesPerProcessor)
 }
