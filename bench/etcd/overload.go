@@ -42,7 +42,7 @@ func overloadSuite(o options) suite {
 	return s
 }
 
-// plainPut returns a put over a connection of its own, as by a program without a client library.
+// plainPut returns a put over a separate connection, as by a program without a client library.
 func plainPut(endpoint string) (put func(context.Context, string, []byte) error, done func()) {
 	c := &http.Client{Transport: &http.Transport{}}
 	return func(ctx context.Context, key string, value []byte) error {

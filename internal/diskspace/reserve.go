@@ -74,7 +74,7 @@ type Reserve struct {
 	obsolete  func() int64 // guarded by mu; see countAsFree
 }
 
-// NewReserve returns the Reserve of a data directory. ballast says whether it keeps a ballast file.
+// NewReserve returns the Reserve of a data directory. With ballast, it keeps a ballast file.
 func NewReserve(fs engine.FS, dir string, ballast bool) *Reserve {
 	return &Reserve{fs: fs, dir: dir, ballast: ballast}
 }

@@ -89,7 +89,7 @@ func TestSomeRequestsOutlastAnOverload(t *testing.T) {
 	}
 }
 
-// A flood must not fill the budget in front of the queue, where nobody is preferred.
+// A flood must not fill the budget in front of the queue, which prefers no sender.
 func TestWaitingRequestsAreNotInFlight(t *testing.T) {
 	saturated(t, Limits{DataInFlight: 1}, func(t *testing.T, g *rig) {
 		for range 3 {
