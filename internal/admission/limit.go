@@ -9,6 +9,9 @@ const (
 	// latencyTarget is how long admitted requests may take on average while the node is saturated. More
 	// requests at once share log entries, and so cost less; but their clients must still be waiting.
 	latencyTarget = 400 * time.Millisecond
+	// latencyOfRefusals is added to that, times the share of requests that are refused. Refusals delay the
+	// admitted requests however few those are, and a lower limit would only bring more refusals.
+	latencyOfRefusals = 300 * time.Millisecond
 	// delayBusy is the average delay of the scheduler from which the processors count as saturated.
 	delayBusy = 8 * time.Millisecond
 	// delayIdle is the delay below which they clearly have room.
@@ -62,6 +65,7 @@ type period struct {
 	peak     int // the greatest cost that ran in one line
 	waited   bool
 	finished int
+	shed     int
 	took     time.Duration // the sum
 }
 
@@ -113,6 +117,7 @@ func (l *limiter) sample(now time.Time, delay time.Duration, waiting bool) (grow
 		l.usedAt = now
 	}
 	mean := l.took / time.Duration(max(l.finished, 1))
+	target := latencyTarget + latencyOfRefusals*time.Duration(l.shed)/time.Duration(max(l.shed+l.finished, 1))
 	careful := now.Sub(l.cutAt) < forgetAfter || l.saturated(now)
 	switch {
 	case delay > 2*delayMax:
@@ -124,17 +129,17 @@ func (l *limiter) sample(now time.Time, delay time.Duration, waiting bool) (grow
 		return false // the last change has not shown its effect yet
 	case l.delay > delayMax:
 		l.lower(now, 0.8)
-	case mean > latencyTarget && l.saturated(now):
-		l.lower(now, math.Sqrt(float64(latencyTarget)/float64(mean)))
+	case mean > target && l.saturated(now):
+		l.lower(now, math.Sqrt(float64(target)/float64(mean)))
 	case !l.waited:
 		l.forget(now)
-	case l.finished == 0 || mean > latencyTarget:
+	case l.finished == 0 || mean > target:
 		if now.Sub(l.began) < latencyTarget && careful {
 			return false
 		}
 		l.limit *= 1.25 // they wait for something else than this node
 	default:
-		l.limit *= min(2, math.Sqrt(float64(latencyTarget)/float64(mean+1)))
+		l.limit *= min(2, math.Sqrt(float64(target)/float64(mean+1)))
 	}
 	l.limit = min(l.limit, limitMax)
 	l.period = period{began: now}

@@ -237,6 +237,7 @@ func (q *Queue) keepsWaiting(r *Request) bool {
 // shedLocked notes that a request goes unserved, and returns its error.
 func (q *Queue) shedLocked(l *line, s Sender, why Reason, now time.Time) error {
 	l.shedders.add(s, now)
+	q.limiter.shed++
 	q.tally.shed(now, why)
 	return &kv.Error{Code: kv.CodeOverloaded, Outcome: kv.OutcomeNotApplied, Detail: reasons[why].detail}
 }
