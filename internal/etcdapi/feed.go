@@ -19,7 +19,7 @@ const (
 	retryPause = 100 * time.Millisecond
 	// A response costs far more than another event in it. So a stream that has sent events rests for
 	// restPerWatch for each watch of the port that got the same change, and then sends all that came meanwhile.
-	restPerWatch = 100 * time.Microsecond
+	restPerWatch = 300 * time.Microsecond
 	restMin      = time.Millisecond
 	restMax      = 20 * time.Millisecond
 )
