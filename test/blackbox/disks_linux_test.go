@@ -155,7 +155,7 @@ func TestFiveDisks(t *testing.T) {
 	mustRun(t, c, "del", "--prefix", "data/")
 	await(t, "the space returns", func(context.Context) error {
 		if used := usedOn(t, disks); used-empty > (full-empty)/4 {
-			return fmt.Errorf("%d of %d bytes are still used", used, full)
+			return fmt.Errorf("%d of %d bytes are still used, %d when empty\n%s", used, full, empty, mustRun(t, c, "nodes", "--disks"))
 		}
 		return nil
 	})
