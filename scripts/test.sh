@@ -113,8 +113,10 @@ step_helm() {
 
 step_hostile() { processes -timeout 8m ./test/hostile; }
 
-# Programs written for etcd. This step also vets their module.
+# Programs written for etcd. This step also vets their module, and that of the benchmarks beside etcd.
 step_etcd() {
+  go -C bench/etcd mod tidy -diff
+  go -C bench/etcd vet ./...
   for name in etcdctl patroni pg_ctlcluster; do command -v $name >/dev/null || { echo "SKIP etcd: no $name"; return; }; done
   go -C test/etcd mod tidy -diff
   go -C test/etcd build -o "$PWD/bin/etcd" go.etcd.io/etcd/server/v3

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/pause"
 )
 
 // settleFor is how long a new cluster is left alone before its idle cost is measured.
@@ -15,12 +17,12 @@ func measureIdle(ctx context.Context, o options) error {
 	fmt.Printf("idle for %s, per node\n\n| | of a core | MiB |\n|---|---|---|\n", o.duration)
 	for _, s := range []system{few, many, etcd(o, etcdName, 1)} {
 		err := s.run(ctx, func(r *running) error {
-			if err := pause(ctx, settleFor); err != nil {
-				return err
+			if !pause.For(ctx, settleFor) {
+				return ctx.Err()
 			}
 			before, start := processorTime(r.pids), time.Now()
-			if err := pause(ctx, o.duration); err != nil {
-				return err
+			if !pause.For(ctx, o.duration) {
+				return ctx.Err()
 			}
 			used := processorTime(r.pids) - before
 			fmt.Printf("| %s | %.1f %% | %.0f |\n", s.name,
@@ -32,13 +34,4 @@ func measureIdle(ctx context.Context, o options) error {
 		}
 	}
 	return nil
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
