@@ -25,7 +25,7 @@ func (h *Host) unreachable(node kv.NodeID) { h.replaceLeadersOn(node, 0) }
 
 // silent is called when no node reaches a node any more. The library takes up to three times
 // Timing.Heartbeat to notice, and elects a leader only when a majority has noticed.
-func (h *Host) silent(node kv.NodeID) { h.replaceLeadersOn(node, h.opts.Timing.Heartbeat+h.lateness()) }
+func (h *Host) silent(node kv.NodeID) { h.replaceLeadersOn(node, h.opts.Timing.Heartbeat+h.lateness(node)) }
 
 // replaceLeadersOn has the replicas stand that follow a leader on a node, and have not heard from it for
 // at least quiet.
@@ -39,6 +39,8 @@ func (h *Host) replaceLeadersOn(node kv.NodeID, quiet time.Duration) {
 	}
 	// The first in rank may have to wait for its turn, so the others wait longer, too.
 	stagger := electionStagger * time.Duration(1+2*orphans/electionsMax)
+	// A vote takes longer on nodes that are short of CPU time.
+	stagger += min(h.lateness(0), h.opts.Timing.Election*3/4)
 	candidates := 0
 	for _, r := range all {
 		leader, ok := r.leader()

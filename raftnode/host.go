@@ -83,7 +83,7 @@ func Open(ctx context.Context, opts Options) (*Host, error) {
 	}
 	h.shared.elections.timeout, h.shared.stopped = opts.Timing.Election, make(chan struct{})
 	h.shared.gather = adapter.NewGatherer(opts.Mesh, opts.Timing.Heartbeat/2)
-	h.shared.beats = adapter.NewBeats(opts.Mesh, opts.Timing.Heartbeat, opts.Scale.MaySleep)
+	h.shared.beats = adapter.NewBeats(opts.Mesh, opts.Timing.Heartbeat, h.lateness, opts.Scale.MaySleep)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	records, err := opts.Logs.Records()
 	if err != nil {

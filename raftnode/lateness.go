@@ -1,34 +1,43 @@
 package raftnode
 
-import "time"
+import (
+	"time"
 
-// waitsPerMessage is about how often a message, or a write to the log, waits for a processor on its way.
-const waitsPerMessage = 10
+	"github.com/quorate-db/quorate/kv"
+)
 
-// lateness returns how much of a wait may be due to this node's own lack of CPU time. So much of it says
-// nothing about other nodes, or about the disk. A process that is gone is noticed without any wait.
-func (h *Host) lateness() time.Duration {
+const (
+	// waitsPerMessage is about how often a message, or a write to the log, waits for a processor on its way.
+	waitsPerMessage = 10
+	// latenessMax is the greatest lateness, in units of Timing.Heartbeat.
+	latenessMax = 3
+)
+
+// lateness returns how much of a wait for a node may be due to a lack of CPU time, there or here. So much of it
+// does not show that the node has failed. A process that is gone is noticed without any wait. Node 0 stands for any.
+func (h *Host) lateness(node kv.NodeID) time.Duration {
 	if h.opts.Scale.Delay == nil {
 		return 0
 	}
-	return min(waitsPerMessage*h.opts.Scale.Delay(), h.opts.Timing.Heartbeat)
+	return min(waitsPerMessage*h.opts.Scale.Delay(node), latenessMax*h.opts.Timing.Heartbeat)
 }
 
 const (
 	// A node excuses silence from a lateness of Timing.Heartbeat/excuseShare on, and again after as long.
 	excuseShare = 5
-	// excuseFactor times its lateness is how long a leader then keeps its office beyond Timing.Lease.
+	// excuseFactor times the lateness is how long a leader then keeps its office beyond Timing.Lease.
 	excuseFactor = 3
 )
 
-// excuseSilence postpones the timeouts of all replicas if this node is late. It returns a channel that says
+// excuseSilence postpones the timeouts of all replicas if any node is late. It returns a channel that says
 // when to call it again, or nil.
 func (h *Host) excuseSilence() <-chan time.Time {
-	late, every := h.lateness(), h.opts.Timing.Heartbeat/excuseShare
+	late, every := h.lateness(0), h.opts.Timing.Heartbeat/excuseShare
 	if late < every {
 		return nil
 	}
-	since := time.Now().Add(-excuseFactor * late)
+	// A leader waits at least as long as its followers do.
+	since := time.Now().Add(-min(excuseFactor*late, (latenessMax+1)*h.opts.Timing.Heartbeat))
 	for _, r := range h.sorted() {
 		if inst := r.inst.Load(); inst != nil {
 			inst.Excuse(since)

@@ -1,14 +1,18 @@
 package raftnode
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/testing/simnet"
+	"github.com/quorate-db/quorate/kv"
 )
 
+// late makes all nodes short of CPU time.
+func late(o *Options) { o.Scale.Delay = func(kv.NodeID) time.Duration { return time.Second } }
+
 func TestLateNodesWaitLongerForTheirLeader(t *testing.T) {
-	late := func(o *Options) { o.Scale.Delay = func() time.Duration { return time.Second } }
 	bubbleWith(t, 3, Durable, late, func(c *testCluster) {
 		old := c.leader()
 		pause(10 * time.Second)
@@ -31,7 +35,6 @@ func TestLateNodesWaitLongerForTheirLeader(t *testing.T) {
 
 // A network that holds back all messages stands for schedulers that do.
 func TestLateLeaderKeepsItsOffice(t *testing.T) {
-	late := func(o *Options) { o.Scale.Delay = func() time.Duration { return time.Second } }
 	for name, idle := range map[string]time.Duration{"busy": 0, "asleep": 10 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			bubbleWith(t, 3, Durable, late, func(c *testCluster) {
@@ -54,4 +57,59 @@ func TestLateLeaderKeepsItsOffice(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFollowersWaitLongerOnlyForALateLeader(t *testing.T) {
+	for name, leaderIsLate := range map[string]bool{"the leader is late": true, "a follower is": false} {
+		t.Run(name, func(t *testing.T) {
+			var leader atomic.Uint64
+			someLate := func(o *Options) {
+				o.Scale.Delay = func(node kv.NodeID) time.Duration {
+					if node == 0 || (uint64(node) == leader.Load()) == leaderIsLate {
+						return time.Second
+					}
+					return 0
+				}
+			}
+			bubbleWith(t, 3, Durable, someLate, func(c *testCluster) {
+				old := c.leader()
+				leader.Store(uint64(old.id.Node))
+				pause(10 * time.Second)
+				c.net.Isolate(old.id.Node, true)
+				began := time.Now()
+				c.leader(old.id.Node)
+				if took := time.Since(began); (took > 3500*time.Millisecond) != leaderIsLate {
+					t.Errorf("another leader after %s", took)
+				}
+			})
+		})
+	}
+}
+
+func TestLateLeaderStaysWhileResponsesTakeSeconds(t *testing.T) {
+	bubbleWith(t, 3, Durable, late, func(c *testCluster) {
+		l := c.leader()
+		term := l.Status().Term
+		c.mustPut(l, "k", "v")
+		pause(10 * time.Second)
+		c.net.SetAll(simnet.Link{DelayMin: 1200 * time.Millisecond, DelayMax: 1200 * time.Millisecond})
+		pause(20 * time.Second)
+		if _, _, leads := l.leading(); !leads || l.Status().Term != term {
+			t.Error("the leader has lost its office")
+		}
+	})
+}
+
+func TestLateFollowersOfADeadLeaderDoNotCompete(t *testing.T) {
+	bubbleWith(t, 3, Durable, late, func(c *testCluster) {
+		old := c.leader()
+		term := old.Status().Term
+		c.mustPut(old, "k", "v")
+		pause(time.Second)
+		c.net.SetAll(simnet.Link{DelayMin: 300 * time.Millisecond, DelayMax: 300 * time.Millisecond})
+		c.net.Down(old.id.Node, simnet.Killed)
+		if next := c.leader(old.id.Node).Status().Term; next != term+1 {
+			t.Errorf("term %d follows %d", next, term)
+		}
+	})
 }

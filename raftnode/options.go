@@ -66,8 +66,9 @@ type Options struct {
 		MaySleep func() bool
 		// Resume lets interrupted transfers of a state continue. Without it they begin again.
 		Resume staging.Resume
-		// Delay returns how long goroutines have lately waited for a processor. It must be cheap.
-		Delay func() time.Duration
+		// Delay returns how long goroutines have lately waited for a processor, here or on the given node;
+		// 0 stands for any. It must be cheap.
+		Delay func(kv.NodeID) time.Duration
 	}
 	Logger *slog.Logger
 	Hooks  Hooks

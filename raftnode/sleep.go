@@ -33,10 +33,14 @@ func (h *Host) keepBeating() {
 // the followers of a shard do not split the votes, and then looks again: this node may have been paused
 // itself, and not have read its messages yet.
 func (h *Host) checkParked() {
-	timeout, late, now := h.opts.Timing.Heartbeat, h.lateness(), time.Now()
+	timeout, now := h.opts.Timing.Heartbeat, time.Now()
 	expired := func(inst *adapter.Instance, now time.Time) bool {
 		at, parked := inst.LastContact()
-		return parked && now.Sub(at) >= timeout+late && inst.Role() == kv.RoleFollower
+		if !parked || now.Sub(at) < timeout || inst.Role() != kv.RoleFollower {
+			return false
+		}
+		leader, led := inst.Leader()
+		return !led || now.Sub(at) >= timeout+h.lateness(leader.Node)
 	}
 	for _, r := range h.sorted() {
 		if inst := r.inst.Load(); inst != nil && expired(inst, now) && !r.unparking.Swap(true) {

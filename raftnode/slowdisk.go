@@ -137,8 +137,9 @@ type voterAnswer struct {
 func (h *Host) judgeDisk() {
 	answers := h.askOtherVoters()
 	own, suspect := h.disk.latency()
-	late := h.lateness()
-	fast := func(a voterAnswer) bool { return a.known && a.disk > 0 && a.disk*slowFactor <= own-late }
+	fast := func(a voterAnswer) bool {
+		return a.known && a.disk > 0 && a.disk*slowFactor <= own-min(h.lateness(a.id.Node), h.opts.Timing.Heartbeat)
+	}
 	nodes := map[kv.NodeID]bool{}
 	for _, voters := range answers {
 		for _, a := range voters {

@@ -12,6 +12,9 @@ const (
 	// latencyOfRefusals is added to that, times the share of requests that are refused. Refusals delay the
 	// admitted requests however few those are, and a lower limit would only bring more refusals.
 	latencyOfRefusals = 300 * time.Millisecond
+	// latencyShielded replaces both while one sender floods the node and others use it too. Their slowest
+	// requests take several times the average. The flood pays for it with a lower rate.
+	latencyShielded = 200 * time.Millisecond
 	// delayBusy is the average delay of the scheduler from which the processors count as saturated.
 	delayBusy = 8 * time.Millisecond
 	// delayIdle is the delay below which they clearly have room.
@@ -19,6 +22,8 @@ const (
 	// delayMax is the longest delay that is accepted. A heartbeat and its response wait for the
 	// scheduler several times, and have a second in all.
 	delayMax = 200 * time.Millisecond
+	// delayShielded replaces it along with latencyShielded: a write waits ten times, however fast a flood of reads is.
+	delayShielded = 30 * time.Millisecond
 	// smoothing is the time over which the delay is averaged.
 	smoothing = 250 * time.Millisecond
 	// lackKept is how long a lack counts after it was reported.
@@ -55,6 +60,7 @@ type limiter struct {
 	other    Lack
 	cutAt    time.Time // when the limit was last lowered, or a lack reported
 	usedAt   time.Time // when a request last had to wait
+	shields  bool      // see latencyShielded
 
 	period
 }
@@ -118,6 +124,10 @@ func (l *limiter) sample(now time.Time, delay time.Duration, waiting bool) (grow
 	}
 	mean := l.took / time.Duration(max(l.finished, 1))
 	target := latencyTarget + latencyOfRefusals*time.Duration(l.shed)/time.Duration(max(l.shed+l.finished, 1))
+	accepted := delayMax
+	if l.shields {
+		target, accepted = latencyShielded, delayShielded
+	}
 	careful := now.Sub(l.cutAt) < forgetAfter || l.saturated(now)
 	switch {
 	case delay > 2*delayMax:
@@ -127,7 +137,7 @@ func (l *limiter) sample(now time.Time, delay time.Duration, waiting bool) (grow
 		growing = true
 	case now.Sub(l.began) < mean:
 		return false // the last change has not shown its effect yet
-	case l.delay > delayMax:
+	case l.delay > accepted:
 		l.lower(now, 0.8)
 	case mean > target && l.saturated(now):
 		l.lower(now, math.Sqrt(float64(target)/float64(mean)))

@@ -54,6 +54,7 @@ type Queue struct {
 
 	waiters  sync.Pool
 	pressure func(bool)
+	reading  atomic.Pointer[reading] // nil while no samples are taken
 
 	mu        sync.Mutex
 	lines     [2]line // for the node's clients, and for forwarded requests
@@ -99,6 +100,7 @@ func (q *Queue) Close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.closed = true
+	q.reading.Store(nil)
 	q.reportLocked(false)
 	if q.timer != nil {
 		q.timer.Stop()
@@ -155,7 +157,7 @@ func (q *Queue) Enter(ctx context.Context, r Request) (Ticket, error) {
 	w := q.newWaiter()
 	defer q.waiters.Put(w)
 	q.mu.Lock()
-	wait := max(r.waitMax()-waitsPerRefusal*q.delayLocked(began), r.waitMax()/2)
+	wait := max(r.waitMax()-waitsPerRefusal*q.Delay(), r.waitMax()/2)
 	if w.cost, w.staleAt = r.Cost, (time.Time{}); r.Forwarded || !r.Waits() || l.shedders.impatient(r.Sender, began) {
 		w.staleAt = began.Add(wait * 2 / 3)
 	}

@@ -198,6 +198,25 @@ func TestFloodHarmsItsSenderFirst(t *testing.T) {
 	}
 }
 
+// A read needs the processor once, so a flood of reads would keep it far busier than a write can bear.
+func TestQuietWriterBesideAFloodOfReads(t *testing.T) {
+	onNode(t, func(t *testing.T, n *node) {
+		n.send(10*capacity, from(Sender{Address: "flood"}), func() { n.compute(time.Millisecond) })
+		write := func() {
+			for range 10 {
+				n.compute(0)
+			}
+		}
+		n.send(1, from(Sender{Address: "quiet"}), write)
+		time.Sleep(10 * time.Second)
+		quiet := n.send(1, from(Sender{Address: "quiet"}), write)
+		time.Sleep(10 * time.Second)
+		if slowest := time.Duration(quiet.slowest.Load()); slowest > time.Second/2 || quiet.served.Load() < 10 {
+			t.Errorf("%d served, the slowest in %s", quiet.served.Load(), slowest)
+		}
+	})
+}
+
 func TestSendersShareByCost(t *testing.T) {
 	onNode(t, func(t *testing.T, n *node) {
 		small := n.send(4*capacity, from(Sender{Token: "gets"}), n.write)
@@ -304,9 +323,7 @@ func TestLateNodeRefusesSooner(t *testing.T) {
 	} {
 		onNode(t, func(t *testing.T, n *node) {
 			block(n, Request{})
-			n.mu.Lock()
-			n.limiter.delay = delay
-			n.mu.Unlock()
+			n.reading.Store(&reading{delay: delay, due: time.Now()})
 			began := time.Now()
 			if _, err := n.Enter(n.ctx, Request{}); err == nil || time.Since(began) != want {
 				t.Errorf("with a delay of %s: after %s, want %s: %v", delay, time.Since(began), want, err)

@@ -2,6 +2,12 @@ package admission
 
 import "time"
 
+// reading is the scheduler's average delay, and when the next sample is due.
+type reading struct {
+	delay time.Duration
+	due   time.Time
+}
+
 // watchLocked has the queue take samples, if it does not do so yet. The next follows after a time.
 func (q *Queue) watchLocked(now time.Time, after time.Duration) {
 	switch {
@@ -21,6 +27,7 @@ func (q *Queue) scheduleLocked(now time.Time, after time.Duration) {
 	} else {
 		q.timer.Reset(after)
 	}
+	q.reading.Store(&reading{delay: q.limiter.delay, due: q.due})
 }
 
 // sample measures how long a goroutine waits for a processor, and adjusts the limit. The goroutine of a
@@ -51,6 +58,7 @@ func (q *Queue) sample() {
 		}
 		q.epoch, q.epochAt = q.epoch+1, now
 		own.running, forwarded.running = [2]int{0, own.running[0]}, [2]int{0, forwarded.running[0]}
+		q.limiter.shields = q.tally.oneFloods()
 		q.tally.age(now)
 		own.shedders.prune(now)
 		forwarded.shedders.prune(now)
@@ -63,6 +71,7 @@ func (q *Queue) sample() {
 		q.scheduleLocked(now, sampleEvery)
 	default:
 		q.due = time.Time{}
+		q.reading.Store(nil)
 	}
 }
 

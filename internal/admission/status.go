@@ -10,6 +10,8 @@ const (
 	overloadKept = 5 * time.Second
 	// sendersMax bounds the senders that are counted.
 	sendersMax = 1024
+	// floodPercent is the share of the waiting requests from which their sender counts as a flood.
+	floodPercent = 80
 )
 
 // Reason is why a request went unserved.
@@ -119,6 +121,24 @@ func (t *tally) overloaded(now time.Time) {
 	t.last = now
 }
 
+// oneFloods reports whether one token, keyspace or address sends most of the load, but not all of it.
+func (t *tally) oneFloods() bool {
+	for _, name := range [...]func(Sender) string{tokenOf, keyspaceOf, addressOf} {
+		if top := t.greatest(name); top.Percent >= floodPercent {
+			for s := range t.senders {
+				if other := name(s); other != "" && other != top.Name {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+func tokenOf(s Sender) string    { return s.Token }
+func keyspaceOf(s Sender) string { return s.Keyspace }
+func addressOf(s Sender) string  { return s.Address }
+
 // greatest returns the greatest sender of a kind.
 func (t *tally) greatest(name func(Sender) string) (top Share) {
 	sums, most := map[string]int{}, 0
@@ -134,22 +154,16 @@ func (t *tally) greatest(name func(Sender) string) (top Share) {
 	return top
 }
 
-// Delay returns how long goroutines have lately waited for a processor, 0 while few requests run.
+// Delay returns how long goroutines have lately waited for a processor, 0 while few requests run. It also counts a
+// sample that is overdue. It takes no lock, whose holder might be waiting for a processor itself.
 func (q *Queue) Delay() time.Duration {
 	if q == nil {
 		return 0
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.delayLocked(time.Now())
-}
-
-// delayLocked also counts a sample that is overdue.
-func (q *Queue) delayLocked(now time.Time) time.Duration {
-	if q.due.IsZero() || q.closed {
-		return 0
+	if r := q.reading.Load(); r != nil {
+		return max(r.delay, time.Since(r.due))
 	}
-	return max(q.limiter.delay, now.Sub(q.due))
+	return 0
 }
 
 // Status returns the queue's state.
@@ -163,13 +177,11 @@ func (q *Queue) Status() Status {
 		s.Running += q.lines[i].cost()
 		s.Waiting += int(q.lines[i].waiting.Load())
 	}
-	s.Delay = q.delayLocked(now)
+	s.Delay = q.Delay()
 	if now.Sub(t.last) <= overloadKept {
 		o := t.overload
 		o.Lack = t.lack
-		o.Token = t.greatest(func(s Sender) string { return s.Token })
-		o.Keyspace = t.greatest(func(s Sender) string { return s.Keyspace })
-		o.Address = t.greatest(func(s Sender) string { return s.Address })
+		o.Token, o.Keyspace, o.Address = t.greatest(tokenOf), t.greatest(keyspaceOf), t.greatest(addressOf)
 		s.Overload = &o
 	}
 	return s

@@ -57,6 +57,8 @@ type World struct {
 	Metrics func() ([]byte, error)
 	// Pressure, if not nil, learns whether requests wait for CPU time; see admission.New.
 	Pressure func(on bool)
+	// Delay, if not nil, returns how long messages to a node have lately waited for a processor; 0 stands for any.
+	Delay func(kv.NodeID) time.Duration
 	// Timing holds settings that Config.Timing does not have; zero fields take the defaults.
 	Timing raftnode.Timing
 	// BeforeLogWrite, if not nil, is called before each write to the shared Raft log. A

@@ -70,7 +70,12 @@ func (n *Node) hostOptions() raftnode.Options {
 		LogBudget:    n.reserve.LogBudget,
 	}
 	o.Scale.MaySleep = func() bool { return n.Level() >= kv.Level4 }
-	o.Scale.Delay = n.queue.Delay
+	o.Scale.Delay = func(node kv.NodeID) time.Duration {
+		if n.world.Delay == nil {
+			return n.queue.Delay()
+		}
+		return max(n.queue.Delay(), n.world.Delay(node))
+	}
 	o.Scale.Resume = staging.Resume{
 		Large:      n.isLarge,
 		Checkpoint: staging.In(n.world.FS, n.world.FS.PathJoin(n.config.DataDir, "store")).Load,

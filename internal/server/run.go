@@ -66,6 +66,7 @@ func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
 		Problems: p.problems,
 		Metrics:  p.metricsText,
 		Pressure: relieve(config.Memory),
+		Delay:    p.lags.delay,
 	})
 	if err != nil {
 		return errors.Join(err, ignoreClosed(peers.Close()))
@@ -95,6 +96,7 @@ type process struct {
 	node        *Node
 	opened      atomic.Pointer[Node] // node, for hooks that may run before it is set
 	shut        atomic.Bool          // the node does not serve clients, or is about to stop
+	lags        lags
 	etcdMetrics *etcdapi.NodeMetrics
 	stopEtcd    func(context.Context)
 }
@@ -170,7 +172,7 @@ func (p *process) mesh(l net.Listener) func(*Identity, func(kv.NodeID) (string, 
 			return nil, err
 		}
 		m.Handle(peer.MethodEtcdURL, p.serveEtcdURL)
-		return m, nil
+		return timedMesh{m, &p.lags}, nil
 	}
 }
 

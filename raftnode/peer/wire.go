@@ -24,6 +24,9 @@ const (
 	// wireQuiet is how long there must have been no frame before one is written without the writer. In
 	// a quicker succession, it pays to let the writer send several at once.
 	wireQuiet = 20 * time.Microsecond
+	// wireYieldMax is the longest that heartbeats should wait for other frames. After a longer wait the node
+	// is short of CPU time, and they leave at once for a second.
+	wireYieldMax = 30 * time.Millisecond
 )
 
 var (
@@ -207,6 +210,7 @@ func (w *wire) tailLocked(size int) *[]byte {
 func (w *wire) write() {
 	defer w.flushed()
 	var out [][]byte
+	var yieldAgain int64 // a clock reading
 	for {
 		select {
 		case <-w.wake:
@@ -215,7 +219,12 @@ func (w *wire) write() {
 		}
 		// Yield to other goroutines that are about to enqueue, so that one system call writes
 		// all of it. If there are none, this costs nothing.
-		runtime.Gosched()
+		if began := w.meter.clock(); began >= yieldAgain {
+			runtime.Gosched()
+			if now := w.meter.clock(); w.class != ClassData && time.Duration(now-began) > wireYieldMax {
+				yieldAgain = now + int64(time.Second)
+			}
+		}
 		for {
 			w.mu.Lock()
 			segments, frames := w.segments, w.frames

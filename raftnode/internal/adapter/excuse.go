@@ -33,7 +33,7 @@ func (l *pipelines) remove(p *pipeline) {
 	delete(l.all, p)
 }
 
-// Excuse keeps the library from acting on a silence that may be due to this node. A leader renews its lease
+// Excuse keeps the library from acting on a silence that may be due to a lack of CPU time. A leader renews its lease
 // for each follower that has responded since a time. A follower leaves its timer to the host.
 func (i *Instance) Excuse(since time.Time) {
 	open := &i.transport.open

@@ -21,6 +21,8 @@ type Options struct {
 	Gather  *Gatherer
 	Beats   *Beats
 	Repeats *Repeats
+	// Lateness returns how much longer a response from a node may take because CPU time is short.
+	Lateness func(kv.NodeID) time.Duration
 	// See raftnode.Timing.
 	Heartbeat, Election, Lease, Commit, Append time.Duration
 }

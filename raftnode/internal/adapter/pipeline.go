@@ -95,7 +95,7 @@ func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, resp *raft.Append
 		return nil, err
 	}
 	f := &appendFuture{start: time.Now(), req: m, resp: resp, done: make(chan struct{})}
-	p.send(m, req, p.t.appendTimeout(m, len(req)), func(data []byte, err error) {
+	p.send(m, req, p.t.appendTimeout(p.e.To.Node, m, len(req)), func(data []byte, err error) {
 		if err == nil {
 			err = p.t.decodeResponse(p.e, m, len(req), data, resp)
 		}

@@ -111,17 +111,18 @@ func (l *sleepers) awaitAwake(to kv.ServerID, term uint64) {
 
 // Beats sends the heartbeats of a node's sleeping links.
 type Beats struct {
-	mesh    peer.Mesh
-	timeout time.Duration
-	enabled func() bool
+	mesh     peer.Mesh
+	timeout  time.Duration
+	lateness func(kv.NodeID) time.Duration
+	enabled  func() bool
 
 	mu     sync.Mutex
 	asleep map[kv.NodeID][]*sleeper // may have some that have woken since the last Send
 }
 
 // NewBeats returns Beats. Links sleep only while enabled returns true.
-func NewBeats(mesh peer.Mesh, timeout time.Duration, enabled func() bool) *Beats {
-	return &Beats{mesh: mesh, timeout: timeout, enabled: enabled, asleep: map[kv.NodeID][]*sleeper{}}
+func NewBeats(mesh peer.Mesh, timeout time.Duration, lateness func(kv.NodeID) time.Duration, enabled func() bool) *Beats {
+	return &Beats{mesh: mesh, timeout: timeout, lateness: lateness, enabled: enabled, asleep: map[kv.NodeID][]*sleeper{}}
 }
 
 func (b *Beats) allowSleep() bool { return b != nil && b.enabled != nil && b.enabled() }
@@ -163,7 +164,8 @@ func (b *Beats) send(to kv.NodeID, batch []*sleeper) {
 	for _, s := range batch {
 		req = wire.AppendBeat(req, s.beat)
 	}
-	b.mesh.Send(to, wire.MethodBeats, req, time.Now().Add(b.timeout+wire.Allowance(b.mesh, to)), func(resp []byte, err error) {
+	deadline := time.Now().Add(b.timeout + wire.Allowance(b.mesh, to) + b.lateness(to))
+	b.mesh.Send(to, wire.MethodBeats, req, deadline, func(resp []byte, err error) {
 		if err != nil && kv.CodeOf(err) != kv.CodeInvalid {
 			return // the links sleep on, and a leader without a majority steps down
 		}

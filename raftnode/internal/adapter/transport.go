@@ -105,11 +105,11 @@ func (t *transport) envelope(to raft.ServerID) (wire.Envelope, error) {
 
 // appendTimeout gives large messages more time, assuming at least 16 MiB/s. A late answer to a heartbeat
 // still shows that the follower is there, until the leader would step down.
-func (t *transport) appendTimeout(m *raft.AppendEntriesRequest, bytes int) time.Duration {
+func (t *transport) appendTimeout(to kv.NodeID, m *raft.AppendEntriesRequest, bytes int) time.Duration {
 	if IsHeartbeat(m) {
-		return t.Heartbeat
+		return t.Heartbeat + t.Lateness(to)
 	}
-	return t.Append + time.Duration(bytes)*time.Second/(16<<20)
+	return t.Append + t.Lateness(to) + time.Duration(bytes)*time.Second/(16<<20)
 }
 
 // AppendEntries sends a message and waits for the answer. If a follower does not answer, the
@@ -131,7 +131,7 @@ func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, m *raf
 	if IsHeartbeat(m) && wire.RoundTrip(t.Mesh, e.To.Node) < t.Heartbeat/5 {
 		send = t.callSoon
 	}
-	data, err := send(peer.MethodAppendEntries, e.To, req, t.appendTimeout(m, len(req)))
+	data, err := send(peer.MethodAppendEntries, e.To, req, t.appendTimeout(e.To.Node, m, len(req)))
 	if err != nil {
 		if !IsHeartbeat(m) {
 			t.awaitAnswer(e, m.Term)
@@ -174,7 +174,8 @@ func (t *transport) awaitAnswer(e wire.Envelope, term uint64) {
 		if !t.pause(wait) || !t.leads(term) {
 			return
 		}
-		if _, err := t.call(peer.MethodAppendEntries, e.To, beat, t.Heartbeat/4+wire.Allowance(t.Mesh, e.To.Node)); err == nil {
+		timeout := t.Heartbeat/4 + wire.Allowance(t.Mesh, e.To.Node) + t.Lateness(e.To.Node)
+		if _, err := t.call(peer.MethodAppendEntries, e.To, beat, timeout); err == nil {
 			return
 		}
 		if waited := time.Since(began); waited >= t.Heartbeat && t.Beats.allowSleep() {
