@@ -109,7 +109,11 @@ func (x *exchange) drainBody() {
 		return
 	}
 	rc := http.NewResponseController(x.w)
-	if rc.Flush() != nil || x.code == kv.CodeOverloaded && x.s.gateway.Starved() {
+	if rc.Flush() != nil {
+		return
+	}
+	if x.code == kv.CodeOverloaded && x.s.gateway.Starved() {
+		_ = rc.SetReadDeadline(time.Now()) // or net/http reads up to 256 KiB by itself
 		return
 	}
 	end := time.Now().Add(drainWait)

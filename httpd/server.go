@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -171,7 +170,8 @@ func accompaniesKeys(r *http.Request) bool {
 	case "/livez", "/v1/nodes", "/v1/shards", "/v1/tokens/self":
 		return r.Method == http.MethodGet
 	case "/v1/kv":
-		return r.Method == http.MethodGet && slices.Equal(r.Header["Accept"], headerJSON)
+		accept := r.Header["Accept"]
+		return r.Method == http.MethodGet && (len(accept) == 0 || len(accept) == 1 && (accept[0] == "*/*" || accept[0] == headerJSON[0]))
 	}
 	return false
 }

@@ -259,6 +259,7 @@ func TestConnectionStaysFast(t *testing.T) {
 		"GET /v1/nodes":                            true,
 		"POST /v1/txn":                             true,
 		"GET /v1/kv?prefix=a application/json":     true,
+		"GET /v1/kv?prefix=a */*":                  true,
 		"GET /v1/kv?prefix=a application/x-ndjson": false, // is streamed
 	} {
 		parts := strings.Fields(request + " */*")

@@ -8,6 +8,10 @@ import (
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
+// waitsPerRead is about how often a follower's read waits for a processor. That time does not show that the
+// replica lags, and forwarding the read would cost more CPU time still.
+const waitsPerRead = 16
+
 // readFollower serves a linearizable read from this node's replica if that follows a leader. The
 // leader is only asked for an index, once for all reads that wait, which costs less than its answer
 // to each. readFollower reports false if the leader should serve the read.
@@ -17,6 +21,7 @@ func (r *Router) readFollower(ctx context.Context, d *kvpb.ShardDescriptor, req 
 		return nil, false
 	}
 	wait := r.timing.LeaderPoll + 3*r.farthest(d) // the round under way, this read's, and the leader's
+	wait += waitsPerRead * r.delay()
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/4) // leave time for the leader
 	}

@@ -48,6 +48,21 @@ func TestAFollowerThatLagsIsNotAsked(t *testing.T) {
 	})
 }
 
+func TestALateFollowerDoesNotPassItsReadsOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.mustPut("k")
+		c.readIndex = func(ctx context.Context, _ kv.NodeID, _ kv.ShardID) error {
+			time.Sleep(time.Second / 2)
+			return ctx.Err()
+		}
+		c.router(2).delay = func() time.Duration { return 100 * time.Millisecond }
+		if _, served := c.mustGet(2, "k", kv.ReadOptions{}); served.Node != 2 {
+			t.Errorf("node %s answered", served.Node)
+		}
+	})
+}
+
 // A replica whose copy is damaged leaves the read to the leader.
 func TestADamagedFollowerIsNotAsked(t *testing.T) {
 	c := newCluster(t, 2)

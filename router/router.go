@@ -190,7 +190,8 @@ type Router struct {
 type network struct {
 	peers     Peers
 	roundTrip func(kv.NodeID) (time.Duration, bool)
-	queue     *admission.Queue // for their requests
+	queue     *admission.Queue     // for their requests
+	delay     func() time.Duration // queue.Delay
 }
 
 // ownReplicas gives access to this node's replicas.
@@ -206,7 +207,7 @@ func New(o Options) *Router {
 		self:        o.Self,
 		ownReplicas: ownReplicas{o.Local, o.Propose, o.Expirer},
 		shards:      o.Map,
-		network:     network{o.Peers, o.RoundTrip, o.Queue},
+		network:     network{o.Peers, o.RoundTrip, o.Queue, o.Queue.Delay},
 		now:         o.Now,
 		check:       o.Check,
 		log:         o.Logger,

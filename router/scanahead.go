@@ -42,9 +42,10 @@ type aheadPart struct {
 }
 
 // readAhead prepares to read ahead for a walk that has not begun. It returns nil if the range lies in
-// one shard, or if prefixes are folded: then each shard's request depends on the answer before.
+// one shard, or if prefixes are folded: then each shard's request depends on the answer before. It does
+// the same while the node is short of CPU time, when all shards seem distant.
 func (r *Router) readAhead(ctx context.Context, w *walk) *readAhead {
-	if w.done || len(w.req.Delimiter) > 0 {
+	if w.done || len(w.req.Delimiter) > 0 || r.delay() > aheadAfter {
 		return nil
 	}
 	shards := r.shards.Overlapping(w.lo, w.hi)

@@ -63,6 +63,16 @@ func TestScanOfFarShardsTakesTwoRoundTrips(t *testing.T) {
 	})
 }
 
+func TestLateNodeDoesNotReadAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _, reads := farShards(t)
+		r.delay = func() time.Duration { return farTrip }
+		if _, err := r.Scan(t.Context(), kv.ScanRequest{Limit: 2}); err != nil || reads.Load() != 1 {
+			t.Errorf("%d reads: %v", reads.Load(), err)
+		}
+	})
+}
+
 func TestScanReadsAheadAfterANearShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, "h", "p")
