@@ -2,6 +2,7 @@ package load
 
 import (
 	"fmt"
+	"hash/maphash"
 	"slices"
 
 	"github.com/quorate-db/quorate/kv"
@@ -23,11 +24,21 @@ const (
 // The texts do not name the key, because they reach callers that may not read it.
 func (m *Meter) Problems(limit float64, locate func(key []byte) kv.ShardID) (out []kv.Problem) {
 	records, covered := m.sample.recent()
+	perSecond := 1 / max(covered, Window/3).Seconds() // a short burst is no problem
+	records = slices.DeleteFunc(records, func(r record) bool { return r.ranged || r.truncated })
+
+	// Counting each key would take 2 % of a small machine. A key can be busy only in a busy bucket.
+	var buckets [256]Rates
+	seed := maphash.MakeSeed()
+	bucket := func(r *record) *Rates { return &buckets[uint8(maphash.String(seed, r.key))] }
+	for i := range records {
+		bucket(&records[i]).add(records[i].amounts(), perSecond)
+	}
 	keys := tally{}
 	for i := range records {
-		if r := &records[i]; !r.ranged && !r.truncated {
+		if r, all := &records[i], bucket(&records[i]); all.Operations() > limit || all.Conflicts >= conflictsMin {
 			var rates Rates
-			rates.add(r.amounts(), 1/max(covered, Window/3).Seconds()) // a short burst is no problem
+			rates.add(r.amounts(), perSecond)
 			keys.add(name{key: r.key}, rates, 1)
 		}
 	}
