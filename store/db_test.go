@@ -363,6 +363,36 @@ func TestSweepCommand(t *testing.T) {
 	mustClose(t, db)
 }
 
+func TestHistoryOfTheLastWriteIsCollected(t *testing.T) {
+	db, r, l := filled(t, engine.NewMemFS())
+	defer mustClose(t, db)
+	sweepAll := func() {
+		t.Helper()
+		l.lastUp(2 * time.Minute)
+		for n := 0; ; n++ {
+			c, due := r.SweepCommand(l.last.Millis(), SweepPolicy{History: time.Minute})
+			if !due {
+				return
+			} else if n > 3 {
+				t.Fatal("still due:", c)
+			}
+			mustApply(t, r, l.entry(c))
+		}
+	}
+	sweepAll()
+	before := r.Stats().Bytes
+	for range 2 {
+		mustApply(t, r, l.entry(write(then(put("new", "value")))))
+	}
+	l.nowMs = l.last.Millis()
+	sweepAll()
+	mustApply(t, r, l.entry(write(then(del("new")))))
+	l.nowMs = l.last.Millis()
+	if sweepAll(); r.Stats().Bytes != before {
+		t.Errorf("%d bytes, want %d", r.Stats().Bytes, before)
+	}
+}
+
 // lastUp moves the log's versions ahead in time.
 func (l *logWriter) lastUp(d time.Duration) { l.last = kv.VersionAt(l.nowMs + d.Milliseconds()) }
 

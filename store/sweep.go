@@ -239,6 +239,9 @@ func (r *Replica) SweepCommand(nowMs int64, p SweepPolicy) (*kvpb.Command, bool)
 		horizon := min(kv.VersionAt(from), v.settled())
 		var kept rounded
 		kept, err = roundHorizon(sameView{v.it}, v.state, horizon, 1)
+		if !v.isKeyspace() && v.locked == 0 && kv.VersionAt(from) > horizon {
+			kept.horizon++ // the last write is due too. This sweep takes a version, so that the next can pass it.
+		}
 		if len(kept.rows) > 0 || first(v.indexSources(tableChanges), tableChanges, uint64(v.floors.changeFrom), uint64(kept.horizon)) {
 			any = true
 			args.RetainFromVersion = uint64(horizon)
