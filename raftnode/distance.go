@@ -47,7 +47,10 @@ const (
 // followDistance adapts the proposer to the distance of the majority. The caller is a lane that
 // holds the turn.
 func (w *proposer) followDistance() {
-	trip := w.r.majorityTrip()
+	trip := wire.Farthest(w.r.host.opts.Mesh)
+	if trip >= nearby { // only then is it worth copying the configuration
+		trip = w.r.majorityTrip()
+	}
 	if trip < nearby {
 		trip = 0
 	}

@@ -15,6 +15,14 @@ func RoundTrip(mesh peer.Mesh, node kv.NodeID) (d time.Duration) {
 	return d
 }
 
+// Farthest returns the longest measured round trip to any node.
+func Farthest(mesh peer.Mesh) time.Duration {
+	if relay, ok := mesh.(*peer.Relay); ok {
+		return relay.Farthest()
+	}
+	return 0
+}
+
 // Allowance returns what a timeout adds for one round trip to a node. Until the distance is measured,
 // as while a cluster is founded, the node may be anywhere.
 func Allowance(mesh peer.Mesh, node kv.NodeID) time.Duration {
