@@ -88,8 +88,8 @@ func run(ctx context.Context, args []string) error {
 	case o.idle:
 		return measureIdle(ctx, o)
 	}
-	if o.root != "" && (o.only != "" || o.load != "" || o.baseline != "") {
-		fmt.Fprintln(os.Stderr, "with -only, -load or -baseline, the results are printed and not written")
+	if o.root != "" && (o.only != "" || o.load != "") {
+		fmt.Fprintln(os.Stderr, "with -only or -load, the results are printed and not written")
 		o.root = ""
 	}
 	var chosen []suite
@@ -111,7 +111,7 @@ func run(ctx context.Context, args []string) error {
 		res, err := s.measure(ctx, o)
 		fmt.Println(s.tables(res, o))
 		if err == nil && o.root != "" {
-			err = s.write(res, o)
+			err = s.write(res.withoutBaseline(), o)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("suite %s: %w", s.name, err))

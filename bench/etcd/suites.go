@@ -9,6 +9,9 @@ import (
 // etcdName is the column that ratios refer to.
 const etcdName = "etcd 3.7"
 
+// baselineName begins the names of the columns of -baseline.
+const baselineName = "baseline"
+
 // suite is one group of tables: systems are its columns, loads its rows.
 type suite struct {
 	name    string
@@ -67,7 +70,7 @@ func nativeSystems(o options) (all []system) {
 	for _, shards := range []int{1, 16} {
 		all = append(all, quorate(o, shards))
 		if o.baseline != "" {
-			all = append(all, quorateSpec{name: withShards("baseline", shards), binary: o.baseline, machines: nodes, shards: shards}.system(o))
+			all = append(all, quorateSpec{name: withShards(baselineName, shards), binary: o.baseline, machines: nodes, shards: shards}.system(o))
 		}
 	}
 	return append(all, etcd(o, etcdName, 1))

@@ -53,6 +53,13 @@ func (r *results) add(system, load string, f figure) {
 	r.byLoad[load][system] = append(r.byLoad[load][system], f)
 }
 
+// withoutBaseline returns the results that are published.
+func (r *results) withoutBaseline() *results {
+	rest := *r
+	rest.systems = slices.DeleteFunc(slices.Clone(r.systems), func(s string) bool { return strings.HasPrefix(s, baselineName) })
+	return &rest
+}
+
 func (r *results) median(system, load string, of func(figure) float64) float64 {
 	var all []float64
 	for _, f := range r.byLoad[load][system] {
