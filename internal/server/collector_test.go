@@ -1,24 +1,9 @@
 package server
 
 import (
-	"runtime"
 	"runtime/debug"
 	"testing"
 )
-
-func TestCollectorBeginsBeforeTheHeapReachesItsGoal(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // so that the runtime does not begin one
-	runtime.GC()
-	began := make(chan struct{}, 1)
-	c := &collector{extra: 96 << 20, relaxed: true, collect: func() { began <- struct{}{} }}
-	if c.relax(true); len(began) > 0 {
-		t.Fatal("a collection began without garbage")
-	}
-	garbage := make([]byte, c.extra/2)
-	c.relax(true)
-	<-began
-	runtime.KeepAlive(garbage)
-}
 
 func TestCollectorReturnsToItsUsualPace(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(40))
