@@ -11,7 +11,7 @@ const (
 	latencyTarget = 400 * time.Millisecond
 	// latencyOfRefusals is added to that, times the share of requests that are refused. Refusals delay the
 	// admitted requests however few those are, and a lower limit would only bring more refusals.
-	latencyOfRefusals = 300 * time.Millisecond
+	latencyOfRefusals = 150 * time.Millisecond
 	// latencyShielded replaces both while one sender floods the node and others use it too. Their slowest
 	// requests take several times the average. The flood pays for it with a lower rate.
 	latencyShielded = 200 * time.Millisecond
@@ -21,7 +21,7 @@ const (
 	delayIdle = 2 * time.Millisecond
 	// delayMax is the longest delay that is accepted. A heartbeat and its response wait for the
 	// scheduler several times, and have a second in all.
-	delayMax = 200 * time.Millisecond
+	delayMax = 100 * time.Millisecond
 	// delayShielded replaces it along with latencyShielded: a write waits ten times, however fast a flood of reads is.
 	delayShielded = 30 * time.Millisecond
 	// smoothing is the time over which the delay is averaged.
