@@ -25,7 +25,9 @@ func (h *Host) unreachable(node kv.NodeID) { h.replaceLeadersOn(node, 0) }
 
 // silent is called when no node reaches a node any more. The library takes up to three times
 // Timing.Heartbeat to notice, and elects a leader only when a majority has noticed.
-func (h *Host) silent(node kv.NodeID) { h.replaceLeadersOn(node, h.opts.Timing.Heartbeat+h.lateness(node)) }
+func (h *Host) silent(node kv.NodeID) {
+	h.replaceLeadersOn(node, h.opts.Timing.Heartbeat+h.lateness(node))
+}
 
 // replaceLeadersOn has the replicas stand that follow a leader on a node, and have not heard from it for
 // at least quiet.

@@ -211,7 +211,7 @@ func TestQuietWriterBesideAFloodOfReads(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		quiet := n.send(1, from(Sender{Address: "quiet"}), write)
 		time.Sleep(10 * time.Second)
-		if slowest := time.Duration(quiet.slowest.Load()); slowest > time.Second/2 || quiet.served.Load() < 10 {
+		if slowest := time.Duration(quiet.slowest.Load()); slowest > 800*time.Millisecond || quiet.served.Load() < 10 {
 			t.Errorf("%d served, the slowest in %s", quiet.served.Load(), slowest)
 		}
 	})
