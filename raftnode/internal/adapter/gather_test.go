@@ -64,6 +64,7 @@ func (*testReplica) Replicated(kv.ServerID, uint64, uint64, int) {}
 
 func newTestTransport(mesh peer.Mesh, g *Gatherer) *transport {
 	o := Options{Replica: &testReplica{}, Log: &Log{}, Mesh: mesh, Gather: g, Heartbeat: time.Second, Append: time.Second}
+	o.Lateness = func(kv.NodeID) time.Duration { return 0 }
 	return &transport{Options: o, stop: make(chan struct{})}
 }
 
