@@ -200,12 +200,18 @@ func TestSecretRotation(t *testing.T) {
 		waitReplaced(t, c.Cluster, 2*(round+1))
 		old = next
 	}
+	harness.Eventually(t, "the load has passed node 2's peer port", func(context.Context) error {
+		if seen := c.tap.Bytes(); seen < 100_000 {
+			return fmt.Errorf("only %d bytes", seen)
+		}
+		return nil
+	})
 	calls := load.end(t)
 	if after := terms(t, c.Cluster); !maps.Equal(before, after) {
 		t.Logf("elections: before %v, after %v", before, after) // a busy machine causes them too
 	}
-	if seen := c.tap.Bytes(); seen < 100_000 || c.tap.Saw(canary) || c.tap.Saw("rotate1") {
-		t.Errorf("%d bytes passed node 2's peer port; the value is in them: %t", seen, c.tap.Saw(canary))
+	if c.tap.Saw(canary) || c.tap.Saw("rotate1") {
+		t.Errorf("a key or a value has passed node 2's peer port; the value: %t", c.tap.Saw(canary))
 	}
 	t.Logf("%d requests, %d bytes at the tap", calls, c.tap.Bytes())
 }
