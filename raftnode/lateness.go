@@ -33,14 +33,20 @@ const (
 // when to call it again, or nil.
 func (h *Host) excuseSilence() <-chan time.Time {
 	late, every := h.lateness(0), h.opts.Timing.Heartbeat/excuseShare
-	if late < every {
-		return nil
+	until := time.Now()
+	if h.lateness(h.opts.Node) < every {
+		// The beats of thousands of idle shards delay pings too. A node that has time itself waits for a
+		// clearer sign, and until a response is overdue.
+		if late < h.opts.Timing.Heartbeat {
+			return nil
+		}
+		until = until.Add(-h.opts.Timing.Heartbeat * 13 / 20)
 	}
 	// A leader waits at least as long as its followers do.
 	since := time.Now().Add(-min(excuseFactor*late, (latenessMax+1)*h.opts.Timing.Heartbeat))
 	for _, r := range h.sorted() {
 		if inst := r.inst.Load(); inst != nil {
-			inst.Excuse(since)
+			inst.Excuse(since, until)
 		}
 	}
 	return time.After(every)

@@ -35,16 +35,27 @@ func TestLateNodesWaitLongerForTheirLeader(t *testing.T) {
 
 // A network that holds back all messages stands for schedulers that do.
 func TestLateLeaderKeepsItsOffice(t *testing.T) {
-	for name, idle := range map[string]time.Duration{"busy": 0, "asleep": 10 * time.Second} {
+	othersLate := func(o *Options) {
+		o.Scale.Delay = func(node kv.NodeID) time.Duration {
+			if node == o.Node {
+				return 0
+			}
+			return time.Second
+		}
+	}
+	for name, when := range map[string]struct {
+		idle time.Duration
+		late func(*Options)
+	}{"busy": {0, late}, "asleep": {10 * time.Second, late}, "only its followers are late": {10 * time.Second, othersLate}} {
 		t.Run(name, func(t *testing.T) {
-			bubbleWith(t, 3, Durable, late, func(c *testCluster) {
+			bubbleWith(t, 3, Durable, when.late, func(c *testCluster) {
 				l := c.leader()
 				term := l.Status().Term
 				for range 10 {
 					c.mustPut(l, "k", "v")
 					pause(100 * time.Millisecond)
 				}
-				pause(idle)
+				pause(when.idle)
 				c.net.SetAll(simnet.Link{DelayMin: 1200 * time.Millisecond, DelayMax: 1200 * time.Millisecond})
 				pause(1200 * time.Millisecond)
 				c.net.SetAll(simnet.Link{})

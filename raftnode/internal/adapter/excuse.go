@@ -34,12 +34,12 @@ func (l *pipelines) remove(p *pipeline) {
 }
 
 // Excuse keeps the library from acting on a silence that may be due to a lack of CPU time. A leader renews its lease
-// for each follower that has responded since a time. A follower leaves its timer to the host.
-func (i *Instance) Excuse(since time.Time) {
+// for each follower whose last response lies between two times. A follower leaves its timer to the host.
+func (i *Instance) Excuse(since, until time.Time) {
 	open := &i.transport.open
 	open.mu.Lock()
 	for p := range open.all {
-		p.excuse(since)
+		p.excuse(since, until)
 	}
 	open.mu.Unlock()
 
@@ -50,11 +50,11 @@ func (i *Instance) Excuse(since time.Time) {
 	}
 }
 
-// excuse passes the library a response that confirms nothing, if the follower has responded since a time.
-func (p *pipeline) excuse(since time.Time) {
+// excuse passes the library a response that confirms nothing, if the follower's last one lies between two times.
+func (p *pipeline) excuse(since, until time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.failed && !p.refused && p.heard.After(since) {
+	if !p.failed && !p.refused && p.heard.After(since) && !p.heard.After(until) {
 		p.renewLocked()
 	}
 }
