@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
@@ -9,26 +10,27 @@ import (
 // RoundTripMax is the longest round trip between two nodes that the default settings are made for.
 const RoundTripMax = 400 * time.Millisecond
 
-// roundTrips holds how long the latest pings took on the way in use.
+// roundTrips derives the distance of a peer from the latest pings on the way in use.
 type roundTrips struct {
-	took [8]time.Duration
-	next int
+	took     [8]time.Duration
+	next     int
+	distance time.Duration // 0 before the first ping
 }
 
+// add notes a ping. Load only ever adds to a round trip, so a shorter one counts at once. A lasting
+// overload delays every ping, but each by another amount. So the distance rises only if the pings
+// differ much less from each other than from the old distance.
 func (s *roundTrips) add(took time.Duration) {
-	s.took[s.next] = max(took, time.Microsecond)
+	took = max(took, time.Microsecond)
+	s.took[s.next] = took
 	s.next = (s.next + 1) % len(s.took)
-}
-
-// least returns the shortest, 0 if there is none. Load and pauses only ever add to a round trip, so
-// the shortest is the distance, and a busy node does not seem far away.
-func (s *roundTrips) least() (least time.Duration) {
-	for _, took := range s.took {
-		if least == 0 || took > 0 && took < least {
-			least = took
-		}
+	least, most := slices.Min(s.took[:]), slices.Max(s.took[:])
+	switch {
+	case s.distance == 0 || took < s.distance:
+		s.distance = took
+	case most-least < (least-s.distance)/2:
+		s.distance = least
 	}
-	return least
 }
 
 // distances is what the pings have shown until the latest round. It is not changed once published.
@@ -47,7 +49,7 @@ func (r *Relay) publishDistances() {
 	defer r.mu.Unlock()
 	all := &distances{to: make(map[kv.NodeID]distance, len(r.routes))}
 	for id, p := range r.routes {
-		d := p.trips.least()
+		d := p.trips.distance
 		all.to[id] = distance{d, d > 0 && p.unanswered <= silentRounds}
 		all.farthest = max(all.farthest, d)
 	}

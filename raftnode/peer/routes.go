@@ -180,7 +180,7 @@ func (r *Relay) plan(members []kv.NodeID, now time.Time) (pings []ping, detours 
 	detours = map[kv.NodeID]kv.NodeID{}
 	for to, p := range r.routes {
 		// A ping through another node takes two round trips.
-		if p.unanswered == silentRounds+int(2*p.trips.least()/pingEvery) && len(reached) >= len(members)/2 {
+		if p.unanswered == silentRounds+int(2*p.trips.distance/pingEvery) && len(reached) >= len(members)/2 {
 			silent = append(silent, to)
 		}
 		p.unanswered++
