@@ -42,6 +42,7 @@ type options struct {
 	quick    bool
 	watches  bool
 	idle     bool
+	paired   bool
 }
 
 func parseOptions(args []string) (options, error) {
@@ -63,6 +64,7 @@ func parseOptions(args []string) (options, error) {
 	f.BoolVar(&o.quick, "quick", false, "one short round, with fewer loads and sizes of clusters")
 	f.BoolVar(&o.watches, "watches", false, "measure watches of all keys instead")
 	f.BoolVar(&o.idle, "idle", false, "measure nodes without requests instead")
+	f.BoolVar(&o.paired, "paired", false, "print only ratios to -baseline, or else to etcd, from many short turns of both")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
@@ -100,6 +102,9 @@ func run(ctx context.Context, args []string) error {
 			return fmt.Errorf("-suites: there is no suite %q", name)
 		}
 		chosen = append(chosen, all[i])
+	}
+	if o.paired {
+		return measurePaired(ctx, o, chosen)
 	}
 	// A suite that fails is not written, and does not keep the others from running.
 	var errs []error

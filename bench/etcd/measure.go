@@ -64,13 +64,31 @@ type trial struct {
 	loaded *data // what was written last
 }
 
-// measure writes the data of a load unless it is there, and runs the load.
-func (t *trial) measure(ctx context.Context, l load) (f figure, err error) {
+// measure runs a load once.
+func (t *trial) measure(ctx context.Context, l load) (figure, error) {
+	g, err := t.prepare(ctx, l)
+	if err != nil {
+		return figure{}, err
+	}
+	f, err := g.run(ctx)
+	return f, errors.Join(err, g.conn.Close())
+}
+
+// generator is a load that is ready to run.
+type generator struct {
+	trial  *trial
+	load   load
+	conn   watchDriver
+	driver bench.Driver // conn, as the load uses it
+	config bench.Config
+}
+
+// prepare connects, and writes the data of a load unless it is there. The caller closes the generator's conn.
+func (t *trial) prepare(ctx context.Context, l load) (*generator, error) {
 	d, err := t.connect(l.shared)
 	if err != nil {
-		return f, err
+		return nil, err
 	}
-	defer func() { err = errors.Join(err, d.Close()) }()
 	if q, ok := d.(*quorateDriver); ok { // etcd's client always sends to any node
 		q.anyNode = l.anyNode
 	}
@@ -89,10 +107,15 @@ func (t *trial) measure(ctx context.Context, l load) (f figure, err error) {
 	}
 	if t.loaded == nil || *t.loaded != l.data || l.updates { // an updater learns the revisions by loading
 		if err := t.fill(ctx, l, driver, config); err != nil {
-			return f, fmt.Errorf("load: %w", err)
+			return nil, errors.Join(fmt.Errorf("load: %w", err), d.Close())
 		}
 		t.loaded = &l.data
 	}
+	return &generator{trial: t, load: l, conn: d, driver: driver, config: config}, nil
+}
+
+func (g *generator) run(ctx context.Context) (f figure, err error) {
+	t, l, d, config := g.trial, g.load, g.conn, g.config
 	release, err := limitProcessor(t.pids, t.share)
 	if err != nil {
 		return f, err
@@ -107,7 +130,7 @@ func (t *trial) measure(ctx context.Context, l load) (f figure, err error) {
 		f = figure{opsPerSecond: w.events, p50: float64(w.p50.Microseconds()), p99: float64(w.p99.Microseconds())}
 	} else {
 		var report bench.Report
-		report, err = bench.Run(ctx, driver, config, &bench.Progress{})
+		report, err = bench.Run(ctx, g.driver, config, &bench.Progress{})
 		f = figure{opsPerSecond: report.OpsPerSecond, p50: float64(report.All.P50), p99: float64(report.All.P99), failed: report.Failed}
 		for quote, n := range report.ErrorQuotes {
 			fmt.Fprintf(os.Stderr, "  %d times: %s\n", n, quote)

@@ -66,25 +66,30 @@ func suites(o options) []suite {
 }
 
 // nativeSystems returns Quorate with one shard and with 16, and etcd.
-func nativeSystems(o options) (all []system) {
-	for _, shards := range []int{1, 16} {
-		all = append(all, quorate(o, shards))
-		if o.baseline != "" {
-			all = append(all, quorateSpec{name: withShards(baselineName, shards), binary: o.baseline, machines: nodes, shards: shards}.system(o))
-		}
+func nativeSystems(o options) []system {
+	return slices.Concat(withBaseline(o, 1), withBaseline(o, 16), []system{etcd(o, etcdName, 1)})
+}
+
+// withBaseline returns Quorate with a number of shards, and the same of -baseline if there is one.
+func withBaseline(o options, shards int) []system {
+	if o.baseline == "" {
+		return []system{quorate(o, shards)}
 	}
-	return append(all, etcd(o, etcdName, 1))
+	baseline := quorateSpec{name: withShards(baselineName, shards), binary: o.baseline, machines: nodes, shards: shards}
+	return []system{quorate(o, shards), baseline.system(o)}
 }
 
 // smallSuite measures values of 100 bytes. Scans come first, while each key has one version.
 func smallSuite(o options) suite {
 	put, get, txn := workload("put"), workload("get"), bench.Transactions(2, false)
-	hundred := quorate(o, 100)
-	hundred.loads = "^put, 256 clients$"
+	hundred := withBaseline(o, 100)
+	for i := range hundred {
+		hundred[i].loads = "^put, 256 clients$"
+	}
 	systems := nativeSystems(o)
 	return suite{
 		name: "small", file: "etcd.md", tables: (*results).markdown, chartFile: "etcd.svg", chart: (*results).chart,
-		systems: slices.Insert(systems, len(systems)-1, hundred),
+		systems: slices.Insert(systems, len(systems)-1, hundred...),
 		loads: []load{
 			{name: "scan of 100, 16 clients", workload: workload("scan"), clients: 16},
 			{name: "put, 64 clients", workload: put, clients: 64},
@@ -123,6 +128,10 @@ func largeSuite(o options) suite {
 func portSuite(o options) suite {
 	spec := quorateSpec{name: "quorate's etcd port", machines: nodes, shards: 1, keyspaces: 1}
 	s := suite{name: "port", file: "etcd.md", tables: (*results).markdown, systems: []system{spec.system(o), etcd(o, etcdName, 1)}}
+	if o.baseline != "" {
+		spec.name, spec.binary = baselineName+"'s etcd port", o.baseline
+		s.systems = slices.Insert(s.systems, 1, spec.system(o))
+	}
 	for _, l := range []load{
 		{name: "list of 500, 16 clients", workload: workload("scan"), clients: 16, items: 500},
 		{name: "put, 64 clients", workload: workload("put"), clients: 64},
