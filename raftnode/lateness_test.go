@@ -43,10 +43,17 @@ func TestLateLeaderKeepsItsOffice(t *testing.T) {
 			return time.Second
 		}
 	}
+	// The host's regular excuses go by the delay of any node. Without that, they are as useless as if they had stalled.
+	stalled := func(o *Options) {
+		o.Scale.Delay = func(node kv.NodeID) time.Duration { return time.Duration(min(node, 1)) * time.Second }
+	}
 	for name, when := range map[string]struct {
 		idle time.Duration
 		late func(*Options)
-	}{"busy": {0, late}, "asleep": {10 * time.Second, late}, "only its followers are late": {10 * time.Second, othersLate}} {
+	}{
+		"busy": {0, late}, "asleep": {10 * time.Second, late}, "only its followers are late": {10 * time.Second, othersLate},
+		"no excuse arrives in time": {0, stalled},
+	} {
 		t.Run(name, func(t *testing.T) {
 			bubbleWith(t, 3, Durable, when.late, func(c *testCluster) {
 				l := c.leader()

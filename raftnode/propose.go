@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -187,6 +188,10 @@ func (w *proposer) gather() *group {
 		}
 		w.followDistance()
 		w.r.snaps.throttle.wait(w.r.ctx)
+		if w.r.host.lateness(w.r.id.Node) > 0 {
+			// A goroutine runs right after the one that woke it. On a busy node, others are about to propose too.
+			runtime.Gosched()
+		}
 		members := w.queue.take()
 		if len(members) == 0 {
 			continue

@@ -138,7 +138,7 @@ func (h *Host) judgeDisk() {
 	answers := h.askOtherVoters()
 	own, suspect := h.disk.latency()
 	fast := func(a voterAnswer) bool {
-		return a.known && a.disk > 0 && a.disk*slowFactor <= own-min(h.lateness(a.id.Node), h.opts.Timing.Heartbeat)
+		return a.known && a.disk > 0 && a.disk*slowFactor <= own-h.lateness(a.id.Node)
 	}
 	nodes := map[kv.NodeID]bool{}
 	for _, voters := range answers {

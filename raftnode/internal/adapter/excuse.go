@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -36,12 +37,7 @@ func (l *pipelines) remove(p *pipeline) {
 // Excuse keeps the library from acting on a silence that may be due to a lack of CPU time. A leader renews its lease
 // for each follower whose last response lies between two times. A follower leaves its timer to the host.
 func (i *Instance) Excuse(since, until time.Time) {
-	open := &i.transport.open
-	open.mu.Lock()
-	for p := range open.all {
-		p.excuse(since, until)
-	}
-	open.mu.Unlock()
+	i.transport.open.excuse(since, until)
 
 	i.timer.mu.Lock()
 	defer i.timer.mu.Unlock()
@@ -50,12 +46,48 @@ func (i *Instance) Excuse(since, until time.Time) {
 	}
 }
 
-// excuse passes the library a response that confirms nothing, if the follower's last one lies between two times.
-func (p *pipeline) excuse(since, until time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.failed && !p.refused && p.heard.After(since) && !p.heard.After(until) {
-		p.renewLocked()
+// excuse passes the library a response that confirms nothing, for each follower whose last one lies between two
+// times. It returns their pipelines.
+func (l *pipelines) excuse(since, until time.Time) (excused []*pipeline) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for p := range l.all {
+		p.mu.Lock()
+		if !p.failed && !p.refused && p.heard.After(since) && !p.heard.After(until) {
+			p.renewLocked()
+			excused = append(excused, p)
+		}
+		p.mu.Unlock()
+	}
+	return excused
+}
+
+// leaseLogger is the library's logger. A leader's check of its lease logs each silent follower before it looks
+// at the next one. That is the last chance to excuse the others, if a stall has held up the calls of Excuse too.
+type leaseLogger struct {
+	hclog.Logger
+	t *transport
+}
+
+func (l leaseLogger) Warn(msg string, args ...any) {
+	l.Logger.Warn(msg, args...)
+	if msg != "failed to contact" {
+		return
+	}
+	now, late := time.Now(), l.t.Lateness(l.t.ID.Node)
+	if late < l.t.Lease/5 {
+		return
+	}
+	for _, p := range l.t.open.excuse(now.Add(-l.t.Lease-late), now.Add(-l.t.Lease/2)) {
+		// Each response that the library reads makes room for another one. By the third, it has noted the first.
+		for sent := 1; sent < 3 && time.Since(now) < l.t.Lease; time.Sleep(time.Millisecond) {
+			p.mu.Lock()
+			if p.failed || p.refused || len(p.answers) == 0 {
+				p.renewLocked()
+				sent++
+			}
+			p.mu.Unlock()
+		}
 	}
 }
 

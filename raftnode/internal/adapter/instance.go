@@ -42,7 +42,9 @@ func Start(o Options) (*Instance, error) {
 	i := &Instance{id: o.ID, log: o.Log, inbox: newInbox(o.ID), ended: make(chan error, 1)}
 	i.transport = &transport{Options: o, inbox: i.inbox, stop: make(chan struct{})}
 	m := machine{id: o.ID, Machine: o.Machine, log: o.Log}
-	started, err := raft.NewRaft(o.raftConfig(), m, o.Log, o.Log, m, transportOf(i.transport))
+	config := o.raftConfig()
+	config.Logger = leaseLogger{config.Logger, i.transport}
+	started, err := raft.NewRaft(config, m, o.Log, o.Log, m, transportOf(i.transport))
 	if err != nil {
 		i.inbox.close()
 		return nil, fmt.Errorf("replica %s: start Raft: %w", o.ID, err)
