@@ -72,7 +72,7 @@ func newConn(s *Server, nc *net.TCPConn) *conn {
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{}, RemoteAddr: nc.RemoteAddr().String(),
 	}
 	c.req.http, c.req.prefix, c.req.also = r.WithContext(c.ctx), s.opts.Prefix, s.opts.Also
-	c.res.header, c.res.conn = http.Header{}, c
+	c.res.conn = c
 	c.watch = time.AfterFunc(time.Hour, c.checkClientGone)
 	c.watch.Stop()
 	return c

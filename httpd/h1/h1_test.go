@@ -57,7 +57,7 @@ func FuzzParse(f *testing.F) {
 // A header's value cannot end its line, and Date is the second that it is.
 func TestResponseHead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &response{header: http.Header{}}
+		w := &response{}
 		for range 2 {
 			w.reset("GET")
 			w.Header()["X"] = []string{"a\r\nb: c"}

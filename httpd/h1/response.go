@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -18,32 +19,47 @@ const (
 // response is the http.ResponseWriter of a conn. A body whose length
 // the handler declares can be written at once; another is collected to its end.
 type response struct {
-	header http.Header
-	head   bool   // no body is sent: the answer to a HEAD
-	status int    // 0: nothing was written
-	out    []byte // the head but for its last line, then the whole answer
-	body   []byte // collected
-	length int    // declared; -1: not
-	closes bool   // the answer says that the connection ends
+	*buffers      // nil until the handler begins its response
+	head     bool // no body is sent: the answer to a HEAD
+	status   int  // 0: nothing was written
+	length   int  // declared; -1: not
+	closes   bool // the answer says that the connection ends
 
 	conn *conn // nil: nothing is written before send
 	sent int   // bytes of the body that sendLarge has written, and
 	ok   bool  // whether that left the connection good
 }
 
+// buffers are shared among connections. Thousands of those may be idle or wait for their turn.
+type buffers struct {
+	header http.Header
+	out    []byte // the head but for its last line, then the whole answer
+	body   []byte // collected
+}
+
+var spareBuffers = sync.Pool{New: func() any { return &buffers{header: http.Header{}} }}
+
 func (w *response) reset(method string) {
-	clear(w.header)
-	*w = response{conn: w.conn, header: w.header, head: method == http.MethodHead, out: w.out[:0], body: w.body[:0], length: -1}
-	if cap(w.out) > 2*copyMax {
-		w.out = nil
+	*w = response{conn: w.conn, head: method == http.MethodHead, length: -1}
+}
+
+// release gives up the buffers of a response that was sent.
+func (w *response) release() {
+	if b := w.buffers; max(cap(b.out), cap(b.body)) <= 2*copyMax {
+		clear(b.header)
+		b.out, b.body = b.out[:0], b.body[:0]
+		spareBuffers.Put(b)
 	}
-	if cap(w.body) > 2*copyMax {
-		w.body = nil
-	}
+	w.buffers = nil
 }
 
 // Header returns the response's headers.
-func (w *response) Header() http.Header { return w.header }
+func (w *response) Header() http.Header {
+	if w.buffers == nil {
+		w.buffers = spareBuffers.Get().(*buffers)
+	}
+	return w.header
+}
 
 // WriteHeader writes status line and headers as they are now; only the first call
 // counts.
@@ -52,12 +68,13 @@ func (w *response) WriteHeader(status int) {
 		return
 	}
 	w.status = status
+	header := w.Header()
 	b := append(w.out, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(status), 10)
 	b = append(b, ' ')
 	b = append(b, http.StatusText(status)...)
 	b = append(b, "\r\n"...)
-	for name, values := range w.header {
+	for name, values := range header {
 		if !isToken(name) {
 			continue
 		}
@@ -82,7 +99,7 @@ func (w *response) WriteHeader(status int) {
 // appendField writes a header line. A value cannot end its line.
 func appendField(b []byte, name, value string) []byte {
 	b = append(append(b, name...), ": "...)
-	if strings.ContainsAny(value, "\r\n") {
+	if strings.IndexByte(value, '\r') >= 0 || strings.IndexByte(value, '\n') >= 0 {
 		value = strings.NewReplacer("\r", " ", "\n", " ").Replace(value)
 	}
 	return append(append(b, value...), "\r\n"...)
@@ -117,6 +134,7 @@ func (w *response) hasBody() bool {
 // send writes the whole answer and reports whether the connection can be used for the next
 // request; with ends it cannot.
 func (w *response) send(nc net.Conn, ends bool) bool {
+	defer w.release()
 	if w.sent > 0 {
 		return w.ok && w.sent == w.length
 	}
@@ -156,14 +174,15 @@ func (w *response) sendLarge(body []byte) (int, error) {
 	if w.sent+len(body) > w.length {
 		return 0, http.ErrContentLength
 	}
-	parts := net.Buffers{body}
+	var err error
 	if w.sent == 0 {
 		ends := w.conn.s.closing.Load()
 		w.out, w.ok = w.endHead(w.out, ends), !ends && !w.closes
-		parts = net.Buffers{w.out, body}
+		_, err = (&net.Buffers{w.out, body}).WriteTo(w.conn.nc)
+	} else {
+		_, err = w.conn.nc.Write(body)
 	}
-	w.sent += len(body)
-	if _, err := parts.WriteTo(w.conn.nc); err != nil {
+	if w.sent += len(body); err != nil {
 		w.ok = false
 		return 0, err
 	}

@@ -17,6 +17,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -135,10 +136,17 @@ func (s *Server) wait(ctx context.Context) error {
 // descriptors.
 const acceptPauseMax = time.Second
 
+// acceptsPerTurn bounds the new connections that wait for a processor ahead of heartbeats. Further ones wait
+// in the kernel.
+const acceptsPerTurn = 32
+
 // accept accepts connections until the listener is closed.
 func (s *Server) accept(l net.Listener, rest *handoff) error {
 	pause := 5 * time.Millisecond
-	for {
+	for n := 1; ; n++ {
+		if n%acceptsPerTurn == 0 {
+			runtime.Gosched()
+		}
 		nc, err := l.Accept()
 		var ne net.Error
 		switch {
