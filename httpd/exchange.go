@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/gorilla/mux"
@@ -90,21 +91,31 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if id := s.clusterHeader(); id != nil {
 		w.Header()[headerCluster] = id
 	}
-	// mux only finds the route. Its own ServeHTTP would copy the request twice to
-	// hang route and variables on its context.
-	if s.mux.Match(r, &x.match) {
-		if e, ok := x.match.Handler.(*endpoint); ok {
-			x.route = e.route
-			e.serve(x, started)
-			return
-		}
-	}
-	if e := s.pages[r.URL.Path]; e != nil {
+	if e := endpointOf(x); e != nil {
 		x.route = e.route
 		e.serve(x, started)
 		return
 	}
 	x.fail(refusal(codeNoRoute, "no route matches this path: keys are below /v1/kv/, and GET /openapi.json describes all routes"))
+}
+
+// endpointOf returns the endpoint for a request's path, nil if there is none.
+func endpointOf(x *exchange) *endpoint {
+	s, path := x.s, x.r.URL.Path
+	if strings.HasPrefix(path, keyPrefix) {
+		path = keyPrefix
+	}
+	if e := s.early[path]; e != nil { // mux would run regular expressions
+		return e
+	}
+	// mux only finds the route. Its own ServeHTTP would copy the request twice to
+	// hang route and variables on its context.
+	if s.mux.Match(x.r, &x.match) {
+		if e, ok := x.match.Handler.(*endpoint); ok {
+			return e
+		}
+	}
+	return s.pages[path]
 }
 
 // finish recovers a handler's panic, reports the request and recycles x.

@@ -67,7 +67,6 @@ func (s *Server) routes() *mux.Router {
 	}
 	const data = gateway.ClassData
 
-	// The hottest first: mux tries them in order.
 	add(keyPrefix+`{key:(?s:.*)}`, data, keys(http.MethodGet, kv.ClientGet, s.getKey), keys(http.MethodPut, kv.ClientPut, s.putKey),
 		keys(http.MethodDelete, kv.ClientDelete, s.deleteKey), keys(http.MethodPost, kv.ClientChange, s.postKey))
 	add("/v1/kv", data, keys(http.MethodGet, kv.ClientScan, s.scan), keys(http.MethodDelete, kv.ClientDeleteRange, s.deleteRange))

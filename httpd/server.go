@@ -117,7 +117,7 @@ type Server struct {
 	conns   *h1.Server
 	origins *origins
 	pages   map[string]*endpoint // of the web console, by path
-	early   map[string]*endpoint // whose requests may wait before they are routed, by path
+	early   map[string]*endpoint // of the operations on keys, by path; their requests may wait early
 	self    []string             // this node's id as a header value
 	openapi []byte
 	cluster atomic.Pointer[[]string] // the cluster's id as a header value
