@@ -15,6 +15,9 @@ import (
 const (
 	// PieceBytes is how much of a response an edge writes before it reports progress.
 	PieceBytes = 64 << 10
+	// Within fastWithin from the start of a write, its pieces double up to fastPieceBytes. That saves a fast client
+	// system calls.
+	fastWithin, fastPieceBytes = 5 * time.Millisecond, 8 * PieceBytes
 	// stallTime is the default of Limits.StallTime.
 	stallTime = time.Second
 	// unblockingBytes is the size up to which every server buffers a response, so that writing cannot block.
@@ -124,11 +127,15 @@ func (o *Outbox) Progress() {
 
 // Write writes a response in pieces, and records its progress.
 func (o *Outbox) Write(w io.Writer, b []byte) (written int, err error) {
-	for piece := range slices.Chunk(b, PieceBytes) {
+	for began := time.Now(); written < len(b); {
+		size := PieceBytes
 		if written > 0 {
 			o.Progress()
+			if time.Since(began) < fastWithin {
+				size = min(written, fastPieceBytes)
+			}
 		}
-		n, err := w.Write(piece)
+		n, err := w.Write(b[written:min(written+size, len(b))])
 		if written += n; err != nil {
 			return written, err
 		}
