@@ -65,7 +65,7 @@ func full() []byte {
 // admitOrRefuse reports whether a connection has a place, and answers and closes one that
 // has none. A TLS client cannot read the answer, but sees the end.
 func (s *Server) admitOrRefuse(conn net.Conn) bool {
-	if s.gateway.Admit(conn) {
+	if !s.gateway.Abandoned(conn) && s.gateway.Admit(conn) {
 		return true
 	}
 	if conn.SetWriteDeadline(time.Now().Add(time.Second)) == nil {

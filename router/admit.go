@@ -23,10 +23,10 @@ func (r *Router) senderOf(ctx context.Context, holdsLocks bool) *routerpb.Sender
 }
 
 // admit waits for the turn of a forwarded request. Requests without a sender share one flow.
-func (r *Router) admit(ctx context.Context, op Op, s *routerpb.Sender, cost int) (admission.Ticket, error) {
+func (r *Router) admit(ctx context.Context, op Op, shard kv.ShardID, s *routerpb.Sender, cost int) (admission.Ticket, error) {
 	ticket, err := r.queue.Enter(ctx, admission.Request{
 		Sender: admission.Sender{Lane: admission.Lane(s.GetLane()), Token: s.GetToken(), Keyspace: s.GetKeyspace(), Address: s.GetAddress()},
-		Cost:   cost, Forwarded: true,
+		Cost:   cost, Shard: shard, Forwarded: true,
 	})
 	if ticket.Waited > 0 {
 		timing.From(ctx).Lap(timing.Admission)

@@ -3,7 +3,6 @@ package router
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -117,7 +116,7 @@ func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time
 	}
 	ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
 	defer cancel()
-	ticket, err := r.admit(ctx, OpWrite, msg.Sender, admission.Cost(int(msg.Versions), int64(len(msg.Command))))
+	ticket, err := r.admit(ctx, OpWrite, shard, msg.Sender, admission.Cost(int(msg.Versions), int64(len(msg.Command))))
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +182,7 @@ func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (
 	}
 	ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
 	defer cancel()
-	ticket, err := r.admit(ctx, OpRead, msg.Sender, readCost(&msg))
+	ticket, err := r.admit(ctx, OpRead, shard, msg.Sender, readCost(&msg))
 	if err != nil {
 		return nil, err
 	}
@@ -234,98 +233,4 @@ func (r *Router) leadsHere(shard kv.ShardID, outcome kv.Outcome) error {
 func withTimeoutUs(ctx context.Context, us uint64) (context.Context, context.CancelFunc) {
 	const most = uint64(kv.RequestTimeoutMax / time.Microsecond)
 	return context.WithTimeout(ctx, time.Duration(min(us, most))*time.Microsecond)
-}
-
-// handlerGate limits the forwarded requests that are being served, and owns their goroutines.
-type handlerGate struct {
-	limits  Limits
-	base    context.Context // ends with close
-	cancel  context.CancelFunc
-	closing <-chan struct{}
-
-	mu      sync.Mutex
-	closed  bool
-	serving int
-	bytes   int
-	running sync.WaitGroup // Add only under mu while not closed
-}
-
-func (g *handlerGate) init(limits Limits) {
-	g.limits = limits
-	g.base, g.cancel = context.WithCancel(context.Background())
-	g.closing = g.base.Done()
-}
-
-func (g *handlerGate) close() {
-	g.mu.Lock()
-	g.closed = true
-	g.mu.Unlock()
-	g.cancel()
-	g.running.Wait()
-}
-
-// admit reserves capacity for a request of size bytes.
-func (g *handlerGate) admit(size int) *kv.Error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	switch {
-	case g.closed:
-		return kv.Errorf(kv.CodeDraining, kv.OutcomeNotApplied, "this node is shutting down")
-	case g.serving >= g.limits.ForwardsMax, g.serving > 0 && g.bytes+size > g.limits.ForwardBytesMax:
-		return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "%d forwarded requests of %d bytes are being served", g.serving, g.bytes)
-	}
-	g.serving++
-	g.bytes += size
-	g.running.Add(1)
-	return nil
-}
-
-func (g *handlerGate) release(size int) {
-	g.mu.Lock()
-	g.serving--
-	g.bytes -= size
-	g.mu.Unlock()
-	g.running.Done()
-}
-
-// start runs fn on a goroutine of its own. It reports false if there is no room for another one.
-func (g *handlerGate) start(fn func(context.Context)) bool {
-	if g.admit(0) != nil {
-		return false
-	}
-	go func() {
-		defer g.release(0)
-		fn(g.base)
-	}()
-	return true
-}
-
-// run serves one request on a goroutine of its own, or refuses it at once.
-func (g *handlerGate) run(r *Router, op Op, size int, reply func([]byte, error), serve func(context.Context) ([]byte, error)) {
-	if refusal := g.admit(size); refusal != nil {
-		if h := r.hooks.Shed; h != nil && refusal.Code == kv.CodeOverloaded {
-			h(op)
-		}
-		reply(nil, refusal)
-		return
-	}
-	go func() {
-		defer g.release(size)
-		growStack(0)
-		began := time.Now()
-		resp, err := serve(g.base)
-		if h := r.hooks.Handled; h != nil {
-			h(op, time.Since(began), err)
-		}
-		reply(resp, err)
-	}()
-}
-
-// growStack gives a new goroutine the stack that a request needs. Growing it copies all frames, which is
-// cheap now, and costly in the middle of decoding a command.
-//
-//go:noinline
-func growStack(i int) byte {
-	var frame [6 << 10]byte
-	return frame[i]
 }

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"strconv"
 	"time"
+
+	"github.com/quorate-db/quorate/kv"
 )
 
 const (
@@ -55,7 +57,10 @@ type flow struct {
 
 	children    map[string]*flow
 	quiet, busy list.List // of *flow
-	busyNext    bool
+	quietTurns  int       // before the next one of a busy child
+
+	// Only in the parent of leaves:
+	arrivals list.List // of *waiter, the oldest first
 
 	// Only in a leaf:
 	waiters list.List // of *waiter, the oldest first
@@ -65,12 +70,13 @@ type flow struct {
 // waiter is a request in a flow.
 type waiter struct {
 	cost    int
+	shard   kv.ShardID
 	staleAt time.Time // when it is about to be refused or given up; zero = never
 	flow    *flow
 	at      *list.Element // nil once it has left the flow
+	arrival *list.Element // in the arrivals of the flow's parent
 	epoch   uint64        // in which it was admitted
 	ready   chan struct{} // gets one when it is admitted
-	timer   *time.Timer
 }
 
 // stale reports whether an element of a leaf is a request that is about to be refused or given up.
@@ -79,12 +85,12 @@ func stale(e *list.Element, now time.Time) bool {
 }
 
 // add puts a request into the tree whose root is f.
-func (f *flow) add(s Sender, sheds bool, w *waiter, now time.Time) {
+func (f *flow) add(s Sender, floods bool, w *waiter, now time.Time) {
 	for _, name := range [...]string{strconv.Itoa(int(s.Lane)), s.Token, s.Keyspace, s.Address} {
 		child := f.children[name]
 		if child == nil {
 			child = &flow{parent: f, name: name, since: now}
-			if sheds {
+			if floods {
 				child.moveTo(&f.busy)
 			} else {
 				child.moveTo(&f.quiet)
@@ -96,7 +102,8 @@ func (f *flow) add(s Sender, sheds bool, w *waiter, now time.Time) {
 		}
 		f = child
 	}
-	f.sheds, w.flow, w.at = sheds, f, f.waiters.PushBack(w)
+	w.flow, w.at = f, f.waiters.PushBack(w)
+	w.arrival = f.parent.arrivals.PushBack(w)
 }
 
 func (f *flow) moveTo(ring *list.List) {
@@ -114,6 +121,7 @@ func (f *flow) moveTo(ring *list.List) {
 func (w *waiter) remove() {
 	f := w.flow
 	f.waiters.Remove(w.at)
+	f.parent.arrivals.Remove(w.arrival)
 	w.at = nil
 	for ; f.parent != nil && f.waiters.Len()+len(f.children) == 0; f = f.parent {
 		f.ring.Remove(f.at)
@@ -133,20 +141,22 @@ func (f *flow) next(now time.Time) *waiter {
 		return f.waiters.Front().Value.(*waiter)
 	}
 	ring := &f.quiet
-	if f.quiet.Len() == 0 || f.busyNext && f.busy.Len() > 0 {
+	if f.quiet.Len() == 0 || f.quietTurns <= 0 && f.busy.Len() > 0 {
 		ring = &f.busy
 	}
 	child := ring.Front().Value.(*flow)
-	switch {
-	case stale(child.waiters.Back(), now):
-		child = ring.Back().Value.(*flow)
-	case ring == &f.busy:
-		for ; child.debt > 0 && ring.Len() > 1; child = ring.Front().Value.(*flow) {
-			child.debt--
-			child.moveTo(ring)
-		}
+	for ; ring == &f.busy && child.debt > 0 && ring.Len() > 1; child = ring.Front().Value.(*flow) {
+		child.debt--
+		child.moveTo(ring)
 	}
-	if f.busyNext = ring == &f.quiet; now.Sub(child.since) > quietFor {
+	if stale(child.waiters.Back(), now) {
+		child.moveTo(&f.busy)
+		child = f.arrivals.Back().Value.(*waiter).flow
+	}
+	if f.quietTurns--; ring == &f.busy {
+		f.quietTurns = 1
+	}
+	if now.Sub(child.since) > quietFor {
 		ring = &f.busy
 	}
 	child.moveTo(ring)

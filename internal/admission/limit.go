@@ -31,7 +31,7 @@ const (
 	// forgetAfter is how long a limit is kept that no request has had to wait for.
 	forgetAfter = 10 * time.Second
 
-	leastPerProcessor = 8
+	leastPerProcessor = 12
 	firstPerProcessor = 32
 	limitMax          = 1 << 16
 )

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"cmp"
 	"context"
 	"runtime"
 	"sync"
@@ -12,18 +11,16 @@ import (
 )
 
 const (
-	// WaitMax is how long an ordinary request waits before it is refused. A refusal at once would cost
-	// more: its client would be back sooner.
-	WaitMax = 1300 * time.Millisecond
-	// forwardedWaitMax is the same for a forwarded request, which may have waited at its own node already.
-	forwardedWaitMax = 600 * time.Millisecond
-	// waitsPerRefusal is how often a request waits for a processor on its way to a refusal. That time counts
-	// as part of its wait, or its client would give up first and connect again, which costs more.
-	waitsPerRefusal = 3
-	// serviceMax is the time that a request needs after its wait, if its deadline leaves that much.
-	serviceMax = 2 * latencyTarget
 	// epoch is the least time for which an admitted request counts (invariant 3).
 	epoch = time.Second
+
+	// forwardedExtra is line.extra for forwarded requests. They are most of a leader's work, cost it less than
+	// those of its own clients, and another node has already spent time on them.
+	forwardedExtra = 5
+
+	// reserveMax is how many small requests of quiet senders may run beyond the limit during a flood. Otherwise
+	// they would wait until the flood's slow requests end.
+	reserveMax = 4
 
 	// pressureKept is how long a shortage of CPU time is reported after the last sign of it.
 	pressureKept = 5 * time.Second
@@ -36,15 +33,10 @@ const (
 type Request struct {
 	Sender
 	Cost      int
-	Forwarded bool      // by another node
-	Deadline  time.Time // if it is not that of the context
-}
-
-func (r *Request) waitMax() time.Duration {
-	if r.Forwarded {
-		return forwardedWaitMax
-	}
-	return WaitMax
+	Shard     kv.ShardID // of its first key; 0 if that is not known
+	Connected bool       // it is the first on its connection
+	Forwarded bool       // by another node
+	Deadline  time.Time  // if it is not that of the context
 }
 
 // Queue admits the work that a node does for clients. It is safe for concurrent use. A nil Queue admits
@@ -62,7 +54,7 @@ type Queue struct {
 	epoch     uint64
 	epochAt   time.Time
 	tally     tally
-	pressedAt time.Time // when requests last waited for a saturated processor; zero after pressureKept
+	pressedAt time.Time // when the processors were last saturated; zero after pressureKept
 
 	timer  *time.Timer
 	due    time.Time // of the next sample; zero if there is none
@@ -73,10 +65,13 @@ type Queue struct {
 type line struct {
 	running  [2]int       // their cost: of this epoch, and of the one before
 	waiting  atomic.Int32 // changed under Queue.mu
+	reserved int          // requests; see reserveMax
 	flows    flow
 	shedders shedders
-	// extra is how many times the limit it may run in addition. Most of the work of a leader is forwarded.
-	extra int
+	flooders shedders      // those that had further requests waiting. One refusal does not make a quiet sender busy
+	wait     time.Duration // until an ordinary request is refused
+	alarm    alarm
+	extra    int // how many times the limit it may run in addition
 }
 
 func (l *line) cost() int { return l.running[0] + l.running[1] }
@@ -88,7 +83,8 @@ func (l *line) load() float64 { return float64(l.cost()) / float64(1+l.extra) }
 // while requests wait for CPU time, and then with false. It must not block.
 func New(pressure func(on bool)) *Queue {
 	q := &Queue{pressure: pressure, yield: runtime.Gosched, limiter: newLimiter(runtime.GOMAXPROCS(0))}
-	q.lines[0].shedders, q.lines[1].shedders, q.lines[1].extra = shedders{}, shedders{}, 1
+	q.lines[0] = line{shedders: shedders{}, flooders: shedders{}, wait: WaitFirst}
+	q.lines[1] = line{shedders: shedders{}, flooders: shedders{}, wait: forwardedWait, extra: forwardedExtra}
 	return q
 }
 
@@ -110,12 +106,13 @@ func (q *Queue) Close() {
 
 // Ticket is the place of a request that was admitted. The zero Ticket is none.
 type Ticket struct {
-	queue  *Queue
-	line   *line
-	sender *Sender // nil unless it has waited
-	cost   int
-	epoch  uint64
-	began  time.Time
+	queue    *Queue
+	line     *line
+	sender   *Sender // nil unless it has waited
+	cost     int
+	reserved bool
+	epoch    uint64
+	began    time.Time
 
 	Waited time.Duration
 }
@@ -154,27 +151,29 @@ func (q *Queue) Enter(ctx context.Context, r Request) (Ticket, error) {
 		return t, nil
 	}
 	began, l := time.Now(), q.lineOf(&r)
-	w := q.newWaiter()
+	w, last := q.newWaiter(), lastStart(ctx, &r, began)
 	defer q.waiters.Put(w)
 	q.mu.Lock()
-	wait := max(r.waitMax()-waitsPerRefusal*q.Delay(), r.waitMax()/2)
-	if w.cost, w.staleAt = r.Cost, (time.Time{}); r.Forwarded || !r.Waits() || l.shedders.impatient(r.Sender, began) {
-		w.staleAt = began.Add(wait * 2 / 3)
-	}
-	l.flows.add(r.Sender, l.shedders.has(r.Sender, began), w, began)
-	l.waiting.Add(1)
 	q.tally.arrive(r)
-	q.watchLocked(began, sampleSoon)
-	q.limiter.waited = true
-	q.dispatchLocked(began)
+	sheds := l.shedders.has(r.Sender, began)
+	if !sheds && r.Cost == 1 && len(l.flooders) > 0 && l.reserved < reserveMax {
+		defer q.mu.Unlock()
+		l.reserved++
+		q.startLocked(l, r.Cost)
+		return Ticket{queue: q, line: l, cost: r.Cost, reserved: true, epoch: q.epoch, began: began}, nil
+	}
+	rung := q.enqueueLocked(&r, w, sheds, began, last)
 	q.mu.Unlock()
 
-	why := q.await(ctx, &r, w, began, wait)
+	why := q.await(ctx, &r, w, rung, last)
 
 	now := time.Now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w.at != nil {
+		if w.flow.waiters.Len() > 1 {
+			l.flooders.add(r.Sender, now)
+		}
 		w.remove()
 		l.waiting.Add(-1)
 		return Ticket{}, q.shedLocked(l, r.Sender, why, now)
@@ -188,52 +187,38 @@ func (q *Queue) Enter(ctx context.Context, r Request) (Ticket, error) {
 	return Ticket{queue: q, line: l, sender: &sender, cost: r.Cost, epoch: w.epoch, began: now, Waited: now.Sub(began)}, nil
 }
 
+// enqueueLocked adds a request to its line. It returns the alarm that ends its usual wait, nil if last is earlier.
+func (q *Queue) enqueueLocked(r *Request, w *waiter, sheds bool, now, last time.Time) (rung <-chan struct{}) {
+	l := q.lineOf(r)
+	if now.Sub(q.tally.last) > forgetAfter { // this overload may have other clients
+		q.lines[0].wait = WaitFirst
+	}
+	wait := max(l.wait-waitsPerRefusal*q.Delay(), l.wait*2/3)
+	floods := l.flooders.has(r.Sender, now)
+	if r.Connected && floods {
+		wait /= 2 // it has also waited to be accepted, for an unknown time
+	}
+	if end := now.Add(wait); end.Before(last) {
+		rung = l.alarm.near(end)
+	}
+	if w.cost, w.staleAt = r.Cost, (time.Time{}); r.Forwarded || !r.Waits() || l.shedders.impatient(r.Sender, now) {
+		w.staleAt = now.Add(wait / 2)
+	}
+	w.shard = r.Shard
+	l.flows.add(r.Sender, floods, w, now)
+	w.flow.sheds = sheds
+	l.waiting.Add(1)
+	q.watchLocked(now, sampleSoon)
+	q.limiter.waited = true
+	q.dispatchLocked(now)
+	return rung
+}
+
 func (q *Queue) newWaiter() *waiter {
 	if w, ok := q.waiters.Get().(*waiter); ok {
 		return w
 	}
-	return &waiter{ready: make(chan struct{}, 1), timer: time.NewTimer(WaitMax)}
-}
-
-// await returns when a request was admitted, or with the reason why it should wait no longer.
-func (q *Queue) await(ctx context.Context, r *Request, w *waiter, began time.Time, wait time.Duration) Reason {
-	ofContext, _ := ctx.Deadline()
-	deadline := cmp.Or(r.Deadline, ofContext, began.Add(kv.RequestTimeoutMax))
-	deadline = deadline.Add(-min(deadline.Sub(began)/2, serviceMax))
-	timer := w.timer
-	timer.Reset(min(wait, deadline.Sub(began)))
-	defer timer.Stop()
-	for {
-		select {
-		case <-w.ready:
-			return 0
-		case <-ctx.Done():
-			return ReasonLeft
-		case <-timer.C:
-		}
-		left := time.Until(deadline)
-		if left <= 0 {
-			return ReasonDeadline
-		}
-		if !q.keepsWaiting(r) {
-			return ReasonWait
-		}
-		timer.Reset(min(WaitMax, left))
-	}
-}
-
-// keepsWaiting reports whether a request waits for longer than WaitMax. The node that has forwarded one
-// decides that for itself.
-func (q *Queue) keepsWaiting(r *Request) bool {
-	switch {
-	case r.Forwarded || !r.Waits():
-		return false
-	case r.Patient || r.Lane == LaneUrgent:
-		return true
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return !q.lineOf(r).shedders.impatient(r.Sender, time.Now())
+	return &waiter{ready: make(chan struct{}, 1)}
 }
 
 // shedLocked notes that a request goes unserved, and returns its error.
@@ -260,6 +245,9 @@ func (t *Ticket) Leave(timed bool) {
 	defer q.mu.Unlock()
 	if age := q.epoch - t.epoch; age < 2 {
 		t.line.running[age] -= t.cost
+	}
+	if t.reserved {
+		t.line.reserved--
 	}
 	if timed && !q.due.IsZero() {
 		q.limiter.finish(now.Sub(t.began))
@@ -295,15 +283,17 @@ func (q *Queue) startLocked(l *line, cost int) {
 	q.limiter.peak = max(q.limiter.peak, int(l.load()))
 }
 
-// dispatchLocked admits the waiting requests for which there is room.
+// dispatchLocked admits the waiting requests for which there is room, each with its company.
 func (q *Queue) dispatchLocked(now time.Time) {
 	for i := range q.lines {
-		for l := &q.lines[i]; l.waiting.Load() > 0 && q.roomLocked(l); l.waiting.Add(-1) {
-			w := l.flows.next(now)
-			w.remove()
-			q.startLocked(l, w.cost)
-			w.epoch = q.epoch
-			w.ready <- struct{}{}
+		for l := &q.lines[i]; l.waiting.Load() > 0 && q.roomLocked(l); {
+			for w := range l.flows.next(now).withCompany(now) {
+				w.remove()
+				l.waiting.Add(-1)
+				q.startLocked(l, w.cost)
+				w.epoch = q.epoch
+				w.ready <- struct{}{}
+			}
 		}
 	}
 }

@@ -285,13 +285,13 @@ func TestHowLongARequestWaits(t *testing.T) {
 		waits   time.Duration
 		why     Reason
 	}{
-		"ordinary":       {Request{}, timeout, timeout, WaitMax, ReasonWait},
+		"ordinary":       {Request{}, timeout, timeout, WaitFirst, ReasonWait},
 		"short deadline": {Request{}, time.Second, timeout, time.Second / 2, ReasonDeadline},
 		"client leaves":  {Request{}, timeout, time.Second, time.Second, ReasonLeft},
 		"patient":        {Request{Sender: Sender{Patient: true}}, timeout, timeout, timeout - serviceMax, ReasonDeadline},
 		"upload":         {Request{Sender: Sender{Lane: LaneLarge}}, timeout, timeout, timeout - serviceMax, ReasonDeadline},
 		"renewal":        {Request{Sender: Sender{Lane: LaneUrgent}}, timeout, timeout, timeout - serviceMax, ReasonDeadline},
-		"forwarded":      {Request{Sender: Sender{Lane: LaneLarge}, Forwarded: true}, timeout, timeout, forwardedWaitMax, ReasonWait},
+		"forwarded":      {Request{Sender: Sender{Lane: LaneLarge}, Forwarded: true}, timeout, timeout, forwardedWait, ReasonWait},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onNode(t, func(t *testing.T, n *node) {
@@ -318,8 +318,8 @@ func TestHowLongARequestWaits(t *testing.T) {
 
 func TestLateNodeRefusesSooner(t *testing.T) {
 	for delay, want := range map[time.Duration]time.Duration{
-		100 * time.Millisecond: WaitMax - waitsPerRefusal*100*time.Millisecond,
-		time.Second:            WaitMax / 2,
+		100 * time.Millisecond: WaitFirst - waitsPerRefusal*100*time.Millisecond,
+		time.Second:            WaitFirst * 2 / 3,
 	} {
 		onNode(t, func(t *testing.T, n *node) {
 			block(n, Request{})

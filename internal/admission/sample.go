@@ -42,14 +42,16 @@ func (q *Queue) sample() {
 	}
 	own, forwarded := &q.lines[0], &q.lines[1]
 	q.limiter.peak = max(q.limiter.peak, own.cost(), int(forwarded.load()))
-	growing := q.limiter.sample(now, now.Sub(q.due), own.waiting.Load()+forwarded.waiting.Load() > 0)
-	if own.waiting.Load()+forwarded.waiting.Load() > 0 && q.limiter.delay > delayBusy {
+	waiting := own.waiting.Load()+forwarded.waiting.Load() > 0
+	growing := q.limiter.sample(now, now.Sub(q.due), waiting)
+	// The relief itself may empty the queue, so only spare CPU time ends it.
+	if (waiting || !q.pressedAt.IsZero()) && q.limiter.delay > delayBusy {
 		if q.pressedAt.IsZero() {
 			q.reportLocked(true)
 		}
 		q.pressedAt = now
 	}
-	if q.limiter.saturated(now) && own.waiting.Load()+forwarded.waiting.Load() > 0 {
+	if q.limiter.saturated(now) && waiting {
 		q.tally.lack = q.limiter.lack(now)
 	}
 	if now.Sub(q.epochAt) >= epoch {
@@ -60,8 +62,9 @@ func (q *Queue) sample() {
 		own.running, forwarded.running = [2]int{0, own.running[0]}, [2]int{0, forwarded.running[0]}
 		q.limiter.shields = q.tally.oneFloods()
 		q.tally.age(now)
-		own.shedders.prune(now)
-		forwarded.shedders.prune(now)
+		for _, s := range [...]shedders{own.shedders, own.flooders, forwarded.shedders, forwarded.flooders} {
+			s.prune(now)
+		}
 	}
 	q.dispatchLocked(now)
 	switch {

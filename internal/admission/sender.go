@@ -6,7 +6,7 @@ import "context"
 // are sent to other nodes.
 type Lane uint32
 
-// The lanes. Only requests in LaneSmall are refused as soon as they have waited for WaitMax.
+// The lanes. Only requests in LaneSmall are refused as soon as the usual wait is over.
 const (
 	LaneSmall     Lane = iota // ordinary requests
 	LaneLarge                 // large values and batches: build tools repeat none that is refused

@@ -103,7 +103,7 @@ func (t *tally) age(now time.Time) {
 
 func (t *tally) admit(now time.Time, wait time.Duration) {
 	t.waited++
-	if t.wait += wait; wait > WaitMax {
+	if t.wait += wait; wait > WaitFirst {
 		t.overloaded(now)
 	}
 }

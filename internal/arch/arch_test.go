@@ -48,7 +48,7 @@ var arrows = map[string][]string{
 	"metrics":                  {"kv", "internal/admission"},
 	"internal/admission":       {"kv"},
 	"internal/access":          {"kv"},
-	"internal/gateway":         {"kv", "internal/admission", "internal/access", "internal/history", "internal/load", "internal/timing"},
+	"internal/gateway":         {"internal/socket", "kv", "internal/admission", "internal/access", "internal/history", "internal/load", "internal/timing"},
 	"internal/history":         {"kv"},
 	"internal/load":            {"kv"},
 	"internal/etcdapi":         {"kv", "internal/admission", "internal/gateway", "internal/etcdapi", "internal/socket", "internal/timing"},

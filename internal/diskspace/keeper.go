@@ -20,8 +20,9 @@ const (
 	// reclaimEvery is how often a node measures its data and frees the space of deleted data.
 	reclaimEvery = 3 * time.Second
 	// Measuring takes time for each replica. While the disk has room, a node skips one round for each
-	// replicasPerRound replicas.
+	// replicasPerRound replicas, and roundsWhileBusy more while requests wait.
 	replicasPerRound = 128
+	roundsWhileBusy  = 4
 	// A node with a full disk says so to the others every announceEvery. They believe it for
 	// announceValid.
 	announceEvery = 500 * time.Millisecond
@@ -51,8 +52,9 @@ func NewKeeper(reserve *Reserve, db *store.DB, log *slog.Logger) *Keeper {
 	return k
 }
 
-// Start begins the background work. It must be called before the mesh starts.
-func (k *Keeper) Start(host *raftnode.Host, mesh peer.Mesh) {
+// Start begins the background work. It must be called before the mesh starts. busy reports whether
+// requests wait for the node.
+func (k *Keeper) Start(host *raftnode.Host, mesh peer.Mesh, busy func() bool) {
 	mesh.Handle(peer.MethodDiskFull, func(from kv.NodeID, _ []byte, reply func([]byte, error)) {
 		k.mu.Lock()
 		k.full[from] = time.Now()
@@ -65,7 +67,11 @@ func (k *Keeper) Start(host *raftnode.Host, mesh peer.Mesh) {
 	skipped := 0
 	k.wg.Go(func() {
 		every(ctx, reclaimEvery, func() {
-			if skipped++; skipped > len(host.Replicas())/replicasPerRound || k.reserve.current().level >= levelLow {
+			skip := len(host.Replicas()) / replicasPerRound
+			if busy() {
+				skip += roundsWhileBusy
+			}
+			if skipped++; skipped > skip || k.reserve.current().level >= levelLow {
 				skipped = 0
 				k.reclaim(ctx, reclaimer)
 			}

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/socket"
 )
 
 // reserveLife is how long a reserved connection keeps its place when another one needs it.
@@ -58,6 +60,7 @@ type Place struct {
 	reserved bool
 	since    time.Time
 	served   atomic.Bool // its last request for keys was not refused
+	waited   atomic.Bool // a request has waited early
 
 	// Guarded by outboxes.mu.
 	outboxes map[*Outbox]struct{} // from NewOutbox, while they hold something
@@ -106,7 +109,7 @@ func (p *Place) gone() bool {
 		return false
 	}
 	tcp, ok := p.conn.(*net.TCPConn)
-	return ok && closedByPeer(tcp)
+	return ok && socket.ClosedByPeer(tcp)
 }
 
 // admit reserves a place for a connection; false if there is none.

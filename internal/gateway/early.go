@@ -2,6 +2,8 @@ package gateway
 
 import (
 	"context"
+	"math/rand/v2"
+	"net"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/admission"
@@ -33,6 +35,13 @@ const starvedFrom = 50 * time.Millisecond
 // Starved reports whether the node is so short of CPU time that it should not read the bodies of refused requests.
 func (g *Gateway) Starved() bool { return g.opts.Queue.Delay() > starvedFrom }
 
+// Abandoned reports whether a starved node should spend no time on a new connection, because its client has
+// closed it already.
+func (g *Gateway) Abandoned(conn net.Conn) bool { return g.Starved() && (&Place{conn: conn}).gone() }
+
+// refusalsPerSample is for how many refusals the gateway checks once whether the client has left.
+const refusalsPerSample = 8
+
 // WaitEarly lets a request wait before the edge has parsed it, if its connection is new or its last
 // request was refused. ctx ends when the client has left. The edge passes the turn to Begin, and calls End
 // in any case. A refusal counts as an operation, but does not go into the slow log: the first one on the
@@ -42,7 +51,7 @@ func (g *Gateway) WaitEarly(ctx context.Context, e *Early) (t EarlyTurn, refusal
 	if p := e.Place; p == nil || p.reserved || p.served.Load() || g.large.size(key) > 0 {
 		return t, nil
 	}
-	req := admission.Request{Cost: admission.Cost(1, e.Bytes)}
+	req := admission.Request{Cost: admission.Cost(1, e.Bytes), Shard: g.shardOf(key), Connected: !e.Place.waited.Swap(true)}
 	if e.Op == kv.ClientScan || e.Op == kv.ClientQuery || e.Op == kv.ClientDeleteRange {
 		req.Cost = admission.CostScan
 	}
@@ -55,6 +64,9 @@ func (g *Gateway) WaitEarly(ctx context.Context, e *Early) (t EarlyTurn, refusal
 	ticket, err := g.awaitTicket(ctx, e.Caller, req)
 	if err == nil {
 		return EarlyTurn{ticket}, nil
+	}
+	if rand.N(refusalsPerSample) == 0 {
+		g.opts.Queue.NoteRefusal(e.Place.gone())
 	}
 	refusal = kv.AsError(err)
 	if count := g.opts.Count; count != nil {

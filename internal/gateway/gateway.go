@@ -19,6 +19,8 @@ type Options struct {
 	Queue *admission.Queue
 	// KeyspaceOf returns the name of the keyspace that holds a key, or "". It must be cheap, and may be nil.
 	KeyspaceOf func(key []byte) string
+	// ShardOf returns the shard that holds a key, or 0. It must be cheap, and may be nil.
+	ShardOf func(key []byte) kv.ShardID
 	// Level returns the cluster's level; nil: kv.Level3.
 	Level func() kv.Level
 	// Now is the clock that dates request ids and expires tokens; nil: time.Now.

@@ -86,6 +86,7 @@ func (r *Request) queue(ctx context.Context, w work) (context.Context, error) {
 func (r *Request) awaitTicket(ctx context.Context, req admission.Request) (err error) {
 	q := r.g.opts.Queue
 	if r.ticket, r.admitted = q.TryEnter(req); !r.admitted {
+		req.Shard = r.g.shardOf(r.key)
 		err = r.whileWaiting(func() (err error) {
 			r.ticket, err = q.Enter(ctx, req)
 			return err
@@ -93,6 +94,14 @@ func (r *Request) awaitTicket(ctx context.Context, req admission.Request) (err e
 	}
 	r.admitted, r.begun = err == nil, err == nil || r.begun
 	return err
+}
+
+// shardOf returns the shard of a key, 0 if either is not known.
+func (g *Gateway) shardOf(key []byte) kv.ShardID {
+	if g.opts.ShardOf == nil || len(key) == 0 {
+		return 0
+	}
+	return g.opts.ShardOf(key)
 }
 
 // whileWaiting counts the request among those that wait, instead of those in flight. Otherwise a flood

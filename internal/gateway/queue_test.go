@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/internal/socket"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -81,7 +82,7 @@ func TestSomeRequestsOutlastAnOverload(t *testing.T) {
 			saturated(t, Limits{}, func(t *testing.T, g *rig) {
 				r, began := g.keys(g.root), time.Now()
 				defer r.End("", "")
-				if err := call(g, r); err != nil || time.Since(began) <= admission.WaitMax {
+				if err := call(g, r); err != nil || time.Since(began) <= admission.WaitFirst {
 					t.Errorf("after %s: %v", time.Since(began), err)
 				}
 			})
@@ -103,7 +104,7 @@ func TestWaitingRequestsAreNotInFlight(t *testing.T) {
 		if f := g.Figures(); f.Data != 0 || f.Queued != 3 {
 			t.Errorf("%+v", f)
 		}
-		time.Sleep(admission.WaitMax + 1)
+		time.Sleep(admission.WaitFirst + 1)
 	})
 }
 
@@ -125,11 +126,11 @@ func TestRequestOfAClientThatHasLeftIsDropped(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := client.Write([]byte("unread")); err != nil || closedByPeer(conn.(*net.TCPConn)) {
+	if _, err := client.Write([]byte("unread")); err != nil || socket.ClosedByPeer(conn.(*net.TCPConn)) {
 		t.Fatalf("an open connection counts as closed: %v", err)
 	}
 	_ = client.Close()
-	for !closedByPeer(conn.(*net.TCPConn)) {
+	for !socket.ClosedByPeer(conn.(*net.TCPConn)) {
 		time.Sleep(time.Millisecond)
 	}
 	saturated(t, Limits{}, func(t *testing.T, g *rig) {

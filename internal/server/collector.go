@@ -13,7 +13,8 @@ type collector struct {
 
 	mu      sync.Mutex
 	relaxed bool
-	usual   int // the GC percent before that
+	usual   int    // the GC percent before that
+	base    uint64 // the live heap at that time
 }
 
 // newCollector returns a collector whose garbage fits the bound that sizing.md gives for a Config.Memory.
@@ -33,13 +34,17 @@ func (c *collector) relax(on bool) {
 		c.relaxed = false
 		return
 	}
-	now := []runtimemetrics.Sample{{Name: "/gc/gogc:percent"}, {Name: "/gc/heap/live:bytes"}}
+	now := []runtimemetrics.Sample{{Name: "/gc/gogc:percent"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
 	runtimemetrics.Read(now)
 	percent, live := int(now[0].Value.Uint64()), max(now[1].Value.Uint64(), 4<<20)
 	if !c.relaxed {
-		c.relaxed, c.usual = true, percent
+		c.relaxed, c.usual, c.base = true, percent, live
 	}
-	if want := c.usual + int(100*c.extra/live); c.usual >= 0 && want != percent {
+	// Connections that arrive later use up a part of the extra. Fresh pages would cost a page fault each.
+	grown := (max(live, c.base) - c.base) * uint64(100+max(c.usual, 0)) / 100
+	extra := c.extra - min(grown, c.extra/2)
+	roots := now[2].Value.Uint64() // the percentage applies to them too
+	if want := c.usual + int(100*extra/(live+roots)); c.usual >= 0 && want != percent {
 		debug.SetGCPercent(want)
 	}
 }

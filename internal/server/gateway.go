@@ -20,6 +20,7 @@ func (p *process) newGateway(ctx context.Context, tokens gateway.Access) (_ *gat
 		SlowLog:    p.node.slowLog,
 		Queue:      p.node.queue,
 		KeyspaceOf: p.node.keyspaceOf,
+		ShardOf:    p.node.load.shardOf,
 		Count: func(o gateway.Operation) {
 			p.meter.Operation(metrics.Operation(o))
 			p.node.load.recorder.Observe(o.Op, o.Code, o.Duration, o.Waited)

@@ -169,7 +169,7 @@ func (n *Node) open(ctx context.Context) error {
 		Expirer:   n.shards.Expirer(local, n.Level),
 	})
 	n.router.Register()
-	n.disk.Start(n.host, n.mesh)
+	n.disk.Start(n.host, n.mesh, n.queue.Crowded)
 	n.checks.Register(selfcheck.Parts{Mesh: n.mesh, Host: n.host, Store: n.db, RaftLog: n.raftLog, Shards: n.shards, Meta: n.machine.State})
 	if err := n.mesh.Start(); err != nil {
 		return fmt.Errorf("peer port: %w", err)
