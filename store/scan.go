@@ -29,6 +29,8 @@ type scan struct {
 	prefix []byte // escaped key under the iterator, with the table before it
 	key    []byte // the same unescaped
 	seek   []byte
+
+	spare []byte // for the next keys and small values
 }
 
 // visible is the version of a key that the scan sees. It is valid until the
@@ -271,16 +273,32 @@ func (s *scan) take(v visible) (folded []byte, full bool) {
 		return folded, false
 	}
 	item := v.rec.describe(&kvpb.Item{
-		Key:         slices.Clone(s.key),
+		Key:         s.keep(s.key),
 		Version:     uint64(v.version),
 		ContentType: string(v.rec.contentType),
 		ExpiresMs:   v.rec.expiresMs,
 	})
 	if !s.req.KeysOnly {
-		item.Value = slices.Clone(v.rec.value)
+		item.Value = s.keep(v.rec.value)
 	}
 	s.resp.Items = append(s.resp.Items, item)
 	return nil, false
+}
+
+// spareBytesMax bounds the memory that neighbouring items of a page share.
+const spareBytesMax = 2 << 10
+
+// keep is slices.Clone with fewer allocations.
+func (s *scan) keep(b []byte) []byte {
+	if len(b) == 0 || len(b) > spareBytesMax/8 {
+		return slices.Clone(b)
+	}
+	if len(b) > len(s.spare) {
+		s.spare = make([]byte, max(len(b), min(s.bytes, spareBytesMax)))
+	}
+	kept := s.spare[:len(b):len(b)]
+	s.spare = s.spare[copy(kept, b):]
+	return kept
 }
 
 // commonPrefix returns the loaded key up to and including the first delimiter after the prefix, nil if
