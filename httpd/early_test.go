@@ -56,7 +56,6 @@ func TestEarlyRefusalIsLikeAnyOther(t *testing.T) {
 			}
 			counted[i].BytesIn = 0
 			delete(headers[i], headerRequestID)
-			delete(headers[i], "Content-Length")
 		})
 	}
 	if bodies[0] != bodies[1] || !reflect.DeepEqual(headers[0], headers[1]) || counted[0] != counted[1] {

@@ -216,8 +216,7 @@ func (x *exchange) fail(err error) {
 		x.s.log.Error("request failed", "request_id", x.id, "method", x.method, "route", x.route, "code", string(p.err.Code), "error", err)
 	}
 	h := x.w.Header()
-	// Headers of the body that the handler did not write.
-	delete(h, "Content-Length")
+	// A header of the body that the handler did not write.
 	delete(h, "Content-Security-Policy")
 	h["Content-Type"] = headerProblem
 	h["Cache-Control"] = headerNoStore
@@ -247,6 +246,7 @@ func (x *exchange) fail(err error) {
 		h["Connection"] = headerClose
 	}
 	x.buf = p.appendJSON(x.buf[:0], x.id)
+	h["Content-Length"] = []string{strconv.Itoa(len(x.buf))} // or a flush would send it in chunks
 	x.WriteHeader(status)
 	x.writeBody(x.buf)
 }
