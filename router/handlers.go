@@ -65,7 +65,7 @@ func (g *handlerGate) release(size int) {
 	g.running.Done()
 }
 
-// start runs fn on a goroutine of its own. It reports false if there is no room for another one.
+// start runs fn on a new goroutine. It reports false if there is no room for another one.
 func (g *handlerGate) start(fn func(context.Context)) bool {
 	if g.admit(0) != nil {
 		return false

@@ -15,6 +15,8 @@ const (
 	// latencyShielded replaces both while one sender floods the node and others use it too. Their slowest
 	// requests take several times the average. The flood pays for it with a lower rate.
 	latencyShielded = 200 * time.Millisecond
+	// slowestCounted keeps a few very slow requests from deciding the average.
+	slowestCounted = 4 * latencyTarget
 	// delayBusy is the average delay of the scheduler from which the processors count as saturated.
 	delayBusy = 8 * time.Millisecond
 	// delayIdle is the delay below which they clearly have room.
@@ -93,13 +95,19 @@ func (l *limiter) forget(now time.Time) {
 	}
 }
 
-// finish notes a request that has succeeded. A few very slow ones must not decide the average.
+// finish notes a request that has succeeded.
 func (l *limiter) finish(took time.Duration) {
 	l.finished++
-	l.took += min(took, 4*latencyTarget)
+	l.took += min(took, slowestCounted)
 }
 
-func (l *limiter) report(what Lack, now time.Time) { l.other, l.reported, l.cutAt = what, now, now }
+// report notes a lack. A refusal by another node counts as a very slow request: it may arrive within the target,
+// and the node would then go on forwarding more than the other one can serve.
+func (l *limiter) report(what Lack, now time.Time) {
+	if l.other, l.reported, l.cutAt = what, now, now; what == LackPeers {
+		l.finish(slowestCounted)
+	}
+}
 
 func (l *limiter) saturated(now time.Time) bool {
 	return l.delay > delayBusy || now.Sub(l.reported) < lackKept

@@ -35,6 +35,7 @@ type Request struct {
 	Cost      int
 	Shard     kv.ShardID // of its first key; 0 if that is not known
 	Connected bool       // it is the first on its connection
+	Continues bool       // the turn of its handshake, so it does not wait again
 	Forwarded bool       // by another node
 	Deadline  time.Time  // if it is not that of the context
 }
@@ -135,7 +136,7 @@ func (q *Queue) TryEnter(r Request) (Ticket, bool) {
 	now, l := time.Now(), q.lineOf(&r)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if l.waiting.Load() > 0 || !q.roomLocked(l) {
+	if !r.Continues && (l.waiting.Load() > 0 || !q.roomLocked(l)) {
 		return Ticket{}, false
 	}
 	if q.startLocked(l, r.Cost); float64(l.cost()) >= q.limiter.least {
@@ -156,7 +157,7 @@ func (q *Queue) Enter(ctx context.Context, r Request) (Ticket, error) {
 	q.mu.Lock()
 	q.tally.arrive(r)
 	sheds := l.shedders.has(r.Sender, began)
-	if !sheds && r.Cost == 1 && len(l.flooders) > 0 && l.reserved < reserveMax {
+	if !sheds && r.Cost <= CostHandshake && len(l.flooders) > 0 && l.reserved < reserveMax {
 		defer q.mu.Unlock()
 		l.reserved++
 		q.startLocked(l, r.Cost)

@@ -158,3 +158,29 @@ func TestPressureLastsWhileTheProcessorIsSaturated(t *testing.T) {
 		}
 	})
 }
+
+func TestNodeForwardsLittleMoreThanOthersServe(t *testing.T) {
+	onNode(t, func(t *testing.T, n *node) {
+		var atLeader, served, refused atomic.Int64
+		n.send(1000, from(Sender{}), func() {
+			room := atLeader.Add(1) <= 100
+			if !room {
+				atLeader.Add(-1)
+			}
+			if time.Sleep(300 * time.Millisecond); room {
+				atLeader.Add(-1)
+				served.Add(1)
+			} else {
+				n.Lacks(LackPeers)
+				refused.Add(1)
+			}
+		})
+		time.Sleep(10 * time.Second)
+		served.Store(0)
+		refused.Store(0)
+		time.Sleep(10 * time.Second)
+		if served.Load() < 2500 || refused.Load() > served.Load()/2 {
+			t.Errorf("the leader has served %d requests of 3333 that it could, and refused %d", served.Load(), refused.Load())
+		}
+	})
+}

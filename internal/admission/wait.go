@@ -15,7 +15,7 @@ const (
 	WaitFirst = 1300 * time.Millisecond
 	// The wait then grows by waitLonger for each client that is seen to have stayed for its refusal, and shrinks
 	// by waitShorter for each that has left.
-	waitMin, waitMax        = WaitFirst / 2, 1600 * time.Millisecond
+	waitMin, waitMax        = WaitFirst / 2, 1700 * time.Millisecond
 	waitLonger, waitShorter = 4 * time.Millisecond, 16 * time.Millisecond
 	// forwardedWait is the wait of a forwarded request, which may have waited at its own node already.
 	forwardedWait = 600 * time.Millisecond

@@ -55,12 +55,13 @@ type client struct {
 
 // Place is the place of one connection among those of its node and its client.
 type Place struct {
-	client   *client
-	conn     net.Conn
-	reserved bool
-	since    time.Time
-	served   atomic.Bool // its last request for keys was not refused
-	waited   atomic.Bool // a request has waited early
+	client          *client
+	conn            net.Conn
+	reserved        bool
+	since           time.Time
+	served          atomic.Bool // its last request for keys was not refused
+	waited          atomic.Bool // a request has waited early
+	handshakeWaited atomic.Bool
 
 	// Guarded by outboxes.mu.
 	outboxes map[*Outbox]struct{} // from NewOutbox, while they hold something

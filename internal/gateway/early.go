@@ -39,19 +39,29 @@ func (g *Gateway) Starved() bool { return g.opts.Queue.Delay() > starvedFrom }
 // closed it already.
 func (g *Gateway) Abandoned(conn net.Conn) bool { return g.Starved() && (&Place{conn: conn}).gone() }
 
-// refusalsPerSample is for how many refusals the gateway checks once whether the client has left.
+// refusalsPerSample is for how many refusals the gateway takes a closer look at one.
 const refusalsPerSample = 8
 
-// WaitEarly lets a request wait before the edge has parsed it, if its connection is new or its last
-// request was refused. ctx ends when the client has left. The edge passes the turn to Begin, and calls End
-// in any case. A refusal counts as an operation, but does not go into the slow log: the first one on the
-// connection is there.
+// continuesWithin is the age of a connection up to which its first request shares the turn of its handshake. After
+// a second wait its client would be gone, and the handshake wasted.
+const continuesWithin = 2 * admission.WaitFirst
+
+// WaitEarly lets a request wait before the edge has parsed it. ctx ends when the client has left. The edge
+// passes the turn to Begin, and calls End in any case.
+//
+// A refusal here counts as an operation, but does not go into the slow log. So after a success on its connection,
+// a sample of the requests waits later instead. So do all whose head names no key, because they may be renewals.
 func (g *Gateway) WaitEarly(ctx context.Context, e *Early) (t EarlyTurn, refusal *kv.Error) {
 	key := []byte(e.Key)
-	if p := e.Place; p == nil || p.reserved || p.served.Load() || g.large.size(key) > 0 {
+	if p := e.Place; p == nil || p.reserved || g.large.size(key) > 0 {
+		return t, nil
+	}
+	sampled := rand.N(refusalsPerSample) == 0
+	if e.Place.served.Load() && (sampled || len(key) == 0) {
 		return t, nil
 	}
 	req := admission.Request{Cost: admission.Cost(1, e.Bytes), Shard: g.shardOf(key), Connected: !e.Place.waited.Swap(true)}
+	req.Continues = req.Connected && e.Place.handshakeWaited.Load() && time.Since(e.Place.since) < continuesWithin
 	if e.Op == kv.ClientScan || e.Op == kv.ClientQuery || e.Op == kv.ClientDeleteRange {
 		req.Cost = admission.CostScan
 	}
@@ -65,7 +75,7 @@ func (g *Gateway) WaitEarly(ctx context.Context, e *Early) (t EarlyTurn, refusal
 	if err == nil {
 		return EarlyTurn{ticket}, nil
 	}
-	if rand.N(refusalsPerSample) == 0 {
+	if sampled {
 		g.opts.Queue.NoteRefusal(e.Place.gone())
 	}
 	refusal = kv.AsError(err)

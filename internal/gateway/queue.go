@@ -158,6 +158,8 @@ func (g *Gateway) AwaitHandshake(hello *tls.ClientHelloInfo) error {
 		return err
 	case ticket.Waited > checkAfter && p.gone():
 		return ticket.Drop()
+	case ticket.Waited > 0 && p != nil:
+		p.handshakeWaited.Store(true)
 	}
 	context.AfterFunc(hello.Context(), func() { ticket.Leave(true) })
 	return nil

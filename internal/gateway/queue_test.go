@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"runtime"
 	"testing"
@@ -169,4 +170,24 @@ func TestDataPlaneLearnsTheSender(t *testing.T) {
 	if _, err := r.Txn(put("app/k"), Write{}); err != nil || data.last != want || want.Token == "" {
 		t.Errorf("sender %+v, want %+v: %v", data.last, want, err)
 	}
+}
+
+func TestFirstRequestSharesTheTurnOfItsHandshake(t *testing.T) {
+	saturated(t, Limits{}, func(t *testing.T, g *rig) {
+		conn, client := net.Pipe()
+		g.Admit(conn)
+		defer g.Leave(conn)
+		go func() { _ = tls.Client(client, &tls.Config{ServerName: "node"}).Handshake() }()
+		// The handshake fails after its wait, for want of a certificate.
+		_ = tls.Server(conn, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			return nil, g.AwaitHandshake(hello)
+		}}).Handshake()
+		g.opts.Queue.TryEnter(admission.Request{Cost: 1 << 30})
+		for i, want := range []bool{true, false} {
+			turn, refusal := g.WaitEarly(t.Context(), &Early{Caller: Caller{Place: g.PlaceOf(conn)}, Op: kv.ClientGet, Key: "k"})
+			if turn.End(); (refusal == nil) != want {
+				t.Errorf("request %d: refused: %t", i+1, refusal != nil)
+			}
+		}
+	})
 }
