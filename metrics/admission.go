@@ -9,7 +9,7 @@ import (
 func admissionReadings() []reading[Snapshot] {
 	readings := []reading[Snapshot]{
 		gaugeOf("quorate_admission_limit",
-			"Work of the node's clients that may run at once, counted in small requests; forwarded work may be twice that.",
+			"Work of the node's clients that may run at once, counted in small requests; forwarded work may be six times that.",
 			func(s *Snapshot) float64 { return float64(s.Admission.Limit) }),
 		gaugeOf("quorate_admission_running", "Work that runs, counted in small requests.",
 			func(s *Snapshot) float64 { return float64(s.Admission.Running) }),
