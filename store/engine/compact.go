@@ -50,16 +50,27 @@ func (e *pebbleEngine) slices(start, end []byte) ([][]byte, error) {
 	slices.SortFunc(tables, func(x, y pebble.SSTableInfo) int { return bytes.Compare(x.Largest.UserKey, y.Largest.UserKey) })
 	bounds, size := [][]byte{start}, uint64(0)
 	for _, t := range tables {
-		last := t.Largest.UserKey // Pebble's compactions include their end
-		if size += t.Size; size >= sliceBytes && bytes.Compare(bounds[len(bounds)-1], last) < 0 && bytes.Compare(last, end) < 0 {
-			// Right after the table, so that the next slice does not include it.
-			bounds, size = append(bounds, append(bytes.Clone(last), 0)), 0
+		// Pebble's compactions include their end. The bound follows the table, so that the next slice leaves it out.
+		bound := e.successor(t.Largest.UserKey)
+		if size += t.Size; size >= sliceBytes && bytes.Compare(bounds[len(bounds)-1], bound) < 0 && bytes.Compare(bound, end) < 0 {
+			bounds, size = append(bounds, bound), 0
 		}
 	}
 	if bytes.Compare(bounds[len(bounds)-1], end) < 0 {
 		bounds = append(bounds, end)
 	}
 	return bounds, nil
+}
+
+// successor returns the least key above key. A suffix keeps its length, or the comparer would not find it.
+func (e *pebbleEngine) successor(key []byte) []byte {
+	next := bytes.Clone(key)
+	for i := len(key) - 1; i >= e.opts.Comparer.Split(key); i-- {
+		if next[i]++; next[i] != 0 {
+			return next
+		}
+	}
+	return e.after(key)
 }
 
 func (it pebbleIter) Steps() int {
