@@ -69,7 +69,7 @@ func TestTransferContinues(t *testing.T) {
 				}}
 			}, func(c *testCluster) {
 				l := c.leader()
-				slow := c.leaveBehind(l)
+				slow := c.leaveBehindKeeping(l, 1)
 				c.mustPut(l, "k", "in the log")
 				c.net.Heal()
 				c.until("a part has arrived", time.Minute, func() bool { mu.Lock(); defer mu.Unlock(); return chunks > 2 })
@@ -108,7 +108,7 @@ func TestWritesDoNotOutrunATransfer(t *testing.T) {
 		}
 	}, func(c *testCluster) {
 		l := c.leader()
-		slow := c.replica(c.leaveBehind(l))
+		slow := c.replica(c.leaveBehindKeeping(l, 1))
 		c.mustPut(l, "k", "in the log")
 		c.net.Heal()
 		c.until("a part has arrived", time.Minute, func() bool { return slow.received.Load() > 0 })

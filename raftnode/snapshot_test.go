@@ -23,6 +23,12 @@ import (
 // that the library keeps for slow followers.
 func (c *testCluster) cutLog() {
 	c.t.Helper()
+	c.cutLogKeeping(0)
+}
+
+// cutLogKeeping leaves the last entries of the flushed state. A real truncation leaves at least one.
+func (c *testCluster) cutLogKeeping(entries uint64) {
+	c.t.Helper()
 	for _, n := range c.nodes {
 		if n.host == nil {
 			continue
@@ -38,8 +44,8 @@ func (c *testCluster) cutLog() {
 		})
 		store := n.logs.store(r.id)
 		first, _ := store.FirstIndex()
-		if flushed := r.snaps.Flushed().Index; first > 0 && first <= flushed {
-			if err := store.DeleteRange(first, flushed); err != nil {
+		if flushed := r.snaps.Flushed().Index; first > 0 && first+entries <= flushed {
+			if err := store.DeleteRange(first, flushed-entries); err != nil {
 				c.t.Fatal(err)
 			}
 		}
@@ -50,6 +56,11 @@ func (c *testCluster) cutLog() {
 // with the value "v".
 func (c *testCluster) leaveBehind(leader *Replica) kv.NodeID {
 	c.t.Helper()
+	return c.leaveBehindKeeping(leader, 0)
+}
+
+func (c *testCluster) leaveBehindKeeping(leader *Replica, entries uint64) kv.NodeID {
+	c.t.Helper()
 	slow := leader.id.Node%3 + 1
 	c.net.Isolate(slow, true)
 	c.mustPut(leader, "k", "v")
@@ -58,7 +69,7 @@ func (c *testCluster) leaveBehind(leader *Replica) kv.NodeID {
 			c.until("applied everywhere else", time.Second, func() bool { return machineOf(c.replica(id)).get("k") == "v" })
 		}
 	}
-	c.cutLog()
+	c.cutLogKeeping(entries)
 	return slow
 }
 
