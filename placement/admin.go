@@ -39,6 +39,9 @@ const (
 	leaderPause = 50 * time.Millisecond // between attempts to find the meta leader
 	leaderWait  = 3 * time.Second       // how long it is looked for
 	freshWait   = 500 * time.Millisecond
+	// startWait is how long after a start the state is waited for in any case. It is empty at first, and the
+	// leader may take a heartbeat timeout to contact a node that was down.
+	startWait = 3 * time.Second
 )
 
 // admin sends a request to the meta leader. A request that is refused because there is no leader is
@@ -87,7 +90,7 @@ func (c *Control) fresh(ctx context.Context) *meta.State {
 // catchUp waits briefly until this node has applied everything that was acknowledged before, and
 // reports whether it has.
 func (a *agent) catchUp(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, freshWait+3*farthest(a.peers))
+	ctx, cancel := context.WithTimeout(ctx, max(freshWait, startWait-time.Since(a.started))+3*farthest(a.peers))
 	defer cancel()
 	err := a.meta.ReadIndex(ctx)
 	if err != nil {

@@ -31,6 +31,7 @@ type agent struct {
 	tracker  *tracker
 	workers  *workers
 	now      func() time.Time
+	started  time.Time
 	log      *slog.Logger
 	rates    *rates
 	nudged   chan struct{} // one slot: report soon
@@ -40,14 +41,18 @@ type agent struct {
 
 	nonMembers
 	once *onceLog // of enter, then of speak
+	registration
+	relay relay // of speak
+}
+
+// registration is owned by enter, then by speak.
+type registration struct {
 	// registered reports whether the leader has recorded this node as it is now. It is false
 	// after each start, because the node may have a new address that the replayed state lacks.
-	// Owned by enter, then by speak.
 	registered bool
 	// hint is the last known leader of the meta shard. A node that is not in its configuration
-	// yet hears nothing from the leader itself. Owned like registered.
-	hint  kv.NodeID
-	relay relay // of speak
+	// yet hears nothing from the leader itself.
+	hint kv.NodeID
 }
 
 // nonMembers are the nodes that have come to this one without being members of its cluster.

@@ -54,7 +54,7 @@ func New(o Options) (*Control, error) {
 	a := &agent{
 		opts: o, self: o.Identity.Node(), machine: o.Machine, identity: o.Identity, meta: o.Meta, replicas: o.Replicas, peers: o.Peers,
 		tracker: tracker, workers: workers, now: o.Now, log: o.Logger, once: newOnceLog(o.Logger),
-		rates: newRates(), nudged: make(chan struct{}, 1),
+		rates: newRates(), nudged: make(chan struct{}, 1), started: time.Now(),
 	}
 	l := &loop{
 		machine: o.Machine, meta: o.Meta, replicas: o.Replicas, peers: o.Peers, self: a.self, tracker: tracker,
@@ -63,7 +63,7 @@ func New(o Options) (*Control, error) {
 		running: map[plan.Key]plan.Step{}, retry: map[plan.Key]attempt{}, moving: map[kv.ShardID]handover{},
 	}
 	c := &Control{
-		agent: a, loop: l, tracker: tracker, workers: workers, views: views{agent: a, turn: make(chan struct{}, 1), started: time.Now()},
+		agent: a, loop: l, tracker: tracker, workers: workers, views: views{agent: a, turn: make(chan struct{}, 1)},
 		joined: make(chan struct{}), failed: make(chan error, 1),
 	}
 	c.occupants.Store(new([]*metapb.Problem))

@@ -32,8 +32,7 @@ type views struct {
 	summary *metapb.Summary
 	fetched time.Time
 
-	started  time.Time
-	replayed atomic.Bool // the state has caught up with the meta shard since then
+	replayed atomic.Bool // the state has caught up with the meta shard since the start
 }
 
 // clusterFacts is one consistent set of facts to answer from.
@@ -50,7 +49,7 @@ type clusterFacts struct {
 
 func (v *views) facts(ctx context.Context) *clusterFacts {
 	// The state lives in memory: after a start it is old or empty until the log has been replayed.
-	if !v.replayed.Load() && time.Since(v.started) < replayWithin && v.agent.catchUp(ctx) {
+	if !v.replayed.Load() && time.Since(v.agent.started) < replayWithin && v.agent.catchUp(ctx) {
 		v.replayed.Store(true)
 	}
 	p := &clusterFacts{

@@ -14,11 +14,14 @@ func init() {
 }
 
 // viewsAfterStart: a node that has just started must not describe the cluster from a state that it has not
-// replayed yet.
+// replayed yet, even if the leader is slow to reach it.
 func viewsAfterStart(s *stage) {
-	for _, n := range s.nodes {
+	for i, n := range s.nodes {
 		n.Crash(simnet.Killed, 100, nil)
 		time.Sleep(5 * time.Second)
+		id := n.ID()
+		s.net.Isolate(id, true)
+		time.AfterFunc(time.Duration(i)*400*time.Millisecond, func() { s.net.Isolate(id, false) })
 		s.expect(n.Start())
 		if nodes := n.server().Control().Nodes(context.Background()); len(nodes) != len(s.nodes) {
 			s.watch.violation("%s lists %d nodes", n.name, len(nodes))
