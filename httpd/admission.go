@@ -53,8 +53,8 @@ func (s *Server) onState(conn net.Conn, state http.ConnState) {
 
 // full returns the answer to a connection for which there is no place. It fits into any
 // socket's buffer, so that writing it does not block.
-func full() []byte {
-	p := refusal(kv.CodeOverloaded, "too many connections to this node")
+func full(detail string) []byte {
+	p := refusal(kv.CodeOverloaded, detail)
 	id := timing.NewID()
 	body := p.appendJSON(nil, id)
 	head := "HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/problem+json\r\nCache-Control: no-store\r\nCross-Origin-Resource-Policy: same-origin\r\nRetry-After: 1\r\nConnection: close\r\n"
@@ -65,11 +65,14 @@ func full() []byte {
 // admitOrRefuse reports whether a connection has a place, and answers and closes one that
 // has none. A TLS client cannot read the answer, but sees the end.
 func (s *Server) admitOrRefuse(conn net.Conn) bool {
-	if !s.gateway.Abandoned(conn) && s.gateway.Admit(conn) {
+	detail := "too many connections to this node"
+	if s.gateway.Abandoned(conn) {
+		detail = "the node is overloaded, and the client has closed its half of the connection"
+	} else if s.gateway.Admit(conn) {
 		return true
 	}
 	if conn.SetWriteDeadline(time.Now().Add(time.Second)) == nil {
-		_, _ = conn.Write(full())
+		_, _ = conn.Write(full(detail))
 	}
 	_ = conn.Close()
 	return false

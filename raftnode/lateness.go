@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 const (
@@ -24,7 +25,7 @@ func (h *Host) lateness(node kv.NodeID) time.Duration {
 
 const (
 	// A node excuses silence from a lateness of Timing.Heartbeat/excuseShare on, and again after as long.
-	excuseShare = 5
+	excuseShare = adapter.ExcuseShare
 	// excuseFactor times the lateness is how long a leader then keeps its office beyond Timing.Lease.
 	excuseFactor = 3
 )

@@ -15,7 +15,7 @@ const (
 	epoch = time.Second
 
 	// forwardedExtra is line.extra for forwarded requests. They are most of a leader's work, cost it less than
-	// those of its own clients, and another node has already spent time on them.
+	// direct ones, and another node has already spent time on them.
 	forwardedExtra = 5
 
 	// reserveMax is how many small requests of quiet senders may run beyond the limit during a flood. Otherwise
@@ -264,6 +264,13 @@ func (t *Ticket) Drop() error {
 	q.mu.Unlock()
 	t.Leave(false)
 	return err
+}
+
+// NoteAbandoned counts a request whose client has left before it reached the queue.
+func (q *Queue) NoteAbandoned() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.tally.shed(time.Now(), ReasonLeft)
 }
 
 // Lacks reports a bottleneck other than this node's processors.

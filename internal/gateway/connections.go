@@ -105,11 +105,10 @@ func (p *Place) address() string {
 }
 
 // gone reports whether the client is known to have closed the connection.
-func (p *Place) gone() bool {
-	if p == nil {
-		return false
-	}
-	tcp, ok := p.conn.(*net.TCPConn)
+func (p *Place) gone() bool { return p != nil && closedByClient(p.conn) }
+
+func closedByClient(conn net.Conn) bool {
+	tcp, ok := conn.(*net.TCPConn)
 	return ok && socket.ClosedByPeer(tcp)
 }
 

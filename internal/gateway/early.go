@@ -36,15 +36,21 @@ const starvedFrom = 50 * time.Millisecond
 func (g *Gateway) Starved() bool { return g.opts.Queue.Delay() > starvedFrom }
 
 // Abandoned reports whether a starved node should spend no time on a new connection, because its client has
-// closed it already.
-func (g *Gateway) Abandoned(conn net.Conn) bool { return g.Starved() && (&Place{conn: conn}).gone() }
+// closed it already. That counts as a request whose client has left.
+func (g *Gateway) Abandoned(conn net.Conn) bool {
+	if !g.Starved() || !closedByClient(conn) {
+		return false
+	}
+	g.opts.Queue.NoteAbandoned()
+	return true
+}
 
 // refusalsPerSample is for how many refusals the gateway takes a closer look at one.
 const refusalsPerSample = 8
 
-// continuesWithin is the age of a connection up to which its first request shares the turn of its handshake. After
+// newFor is how long a connection counts as new. Its first request then shares the turn of its handshake: after
 // a second wait its client would be gone, and the handshake wasted.
-const continuesWithin = 2 * admission.WaitFirst
+const newFor = 2 * admission.WaitFirst
 
 // WaitEarly lets a request wait before the edge has parsed it. ctx ends when the client has left. The edge
 // passes the turn to Begin, and calls End in any case.
@@ -60,8 +66,9 @@ func (g *Gateway) WaitEarly(ctx context.Context, e *Early) (t EarlyTurn, refusal
 	if e.Place.served.Load() && (sampled || len(key) == 0) {
 		return t, nil
 	}
-	req := admission.Request{Cost: admission.Cost(1, e.Bytes), Shard: g.shardOf(key), Connected: !e.Place.waited.Swap(true)}
-	req.Continues = req.Connected && e.Place.handshakeWaited.Load() && time.Since(e.Place.since) < continuesWithin
+	req := admission.Request{Cost: admission.Cost(1, e.Bytes), Shard: g.shardOf(key)}
+	req.Connected = !e.Place.waited.Swap(true) && !e.Place.served.Load() && time.Since(e.Place.since) < newFor
+	req.Continues = req.Connected && e.Place.handshakeWaited.Load()
 	if e.Op == kv.ClientScan || e.Op == kv.ClientQuery || e.Op == kv.ClientDeleteRange {
 		req.Cost = admission.CostScan
 	}

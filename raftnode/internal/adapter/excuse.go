@@ -13,6 +13,9 @@ import (
 //
 // No guarantee depends on this. It only postpones elections.
 
+// ExcuseShare divides a timeout into the lateness from which a node excuses silence.
+const ExcuseShare = 5
+
 // pipelines are the open pipelines of one instance.
 type pipelines struct {
 	mu  sync.Mutex
@@ -75,7 +78,7 @@ func (l leaseLogger) Warn(msg string, args ...any) {
 		return
 	}
 	now, late := time.Now(), l.t.Lateness(l.t.ID.Node)
-	if late < l.t.Lease/5 {
+	if late < l.t.Lease/ExcuseShare {
 		return
 	}
 	for _, p := range l.t.open.excuse(now.Add(-l.t.Lease-late), now.Add(-l.t.Lease/2)) {
