@@ -151,6 +151,8 @@ func (l *limiter) sample(now time.Time, delay time.Duration, waiting bool) (grow
 		l.lower(now, math.Sqrt(float64(target)/float64(mean)))
 	case !l.waited:
 		l.forget(now)
+	case l.shed > l.finished && l.saturated(now) && now.Sub(l.began) < latencyTarget:
+		return false // the mean would cover only the fast requests of a flood
 	case l.finished == 0 || mean > target:
 		if now.Sub(l.began) < latencyTarget && careful {
 			return false

@@ -184,3 +184,19 @@ func TestNodeForwardsLittleMoreThanOthersServe(t *testing.T) {
 		}
 	})
 }
+
+// The requests that finish first after a change of the limit are the fast ones.
+func TestFastRequestsDoNotUndoALoweredLimit(t *testing.T) {
+	l, now := newLimiter(2), time.Now()
+	l.resume(now)
+	l.lower(now, 0.5)
+	for range time.Second / sampleEvery {
+		now = now.Add(sampleEvery)
+		l.finish(sampleEvery / 2)
+		l.shed += 10
+		l.sample(now, delayMax/2, true)
+	}
+	if l.limit <= l.least || l.limit > 4*l.least {
+		t.Errorf("the limit has gone from %.0f to %.0f in a second", l.least, l.limit)
+	}
+}
