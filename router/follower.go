@@ -12,6 +12,10 @@ import (
 // replica lags, and forwarding the read would cost more CPU time still.
 const waitsPerRead = 16
 
+// floodedLeaderWait is added while this node is flooded. The leader probably is too, and if it is late with an
+// index, it has no time for the reads of its followers.
+const floodedLeaderWait = 1500 * time.Millisecond
+
 // readFollower serves a linearizable read from this node's replica if that follows a leader. The
 // leader is only asked for an index, once for all reads that wait, which costs less than its answer
 // to each. readFollower reports false if the leader should serve the read.
@@ -22,6 +26,9 @@ func (r *Router) readFollower(ctx context.Context, d *kvpb.ShardDescriptor, req 
 	}
 	wait := r.timing.LeaderPoll + 3*r.farthest(d) // the round under way, this read's, and the leader's
 	wait += waitsPerRead * r.delay()
+	if r.queue.Crowded() {
+		wait += floodedLeaderWait
+	}
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/4) // leave time for the leader
 	}

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -57,6 +58,26 @@ func TestALateFollowerDoesNotPassItsReadsOn(t *testing.T) {
 			return ctx.Err()
 		}
 		c.router(2).delay = func() time.Duration { return 100 * time.Millisecond }
+		if _, served := c.mustGet(2, "k", kv.ReadOptions{}); served.Node != 2 {
+			t.Errorf("node %s answered", served.Node)
+		}
+	})
+}
+
+func TestAFloodedFollowerDoesNotPassItsReadsOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.mustPut("k")
+		c.readIndex = func(ctx context.Context, _ kv.NodeID, _ kv.ShardID) error {
+			time.Sleep(time.Second / 2)
+			return ctx.Err()
+		}
+		queue := admission.New(nil)
+		defer queue.Close()
+		c.router(2).queue = queue
+		queue.TryEnter(admission.Request{Cost: 1 << 30})
+		go func() { _, _ = queue.Enter(t.Context(), admission.Request{Cost: 1}) }()
+		synctest.Wait()
 		if _, served := c.mustGet(2, "k", kv.ReadOptions{}); served.Node != 2 {
 			t.Errorf("node %s answered", served.Node)
 		}
