@@ -6,13 +6,22 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"runtime"
+	"strings"
 	"syscall"
 )
 
 // release is the version of this binary; the linker sets it.
 var release = ""
 
+// heapSampleBytes is how much is allocated between two samples of the heap profile, unless GODEBUG sets that.
+// Go's default of 512 KiB costs a busy node almost 1 % of its CPU time.
+const heapSampleBytes = 4 << 20
+
 func main() {
+	if !strings.Contains(os.Getenv("GODEBUG"), "memprofilerate=") {
+		runtime.MemProfileRate = heapSampleBytes
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// After the first signal, a second one kills the process in case stopping takes too long.
 	context.AfterFunc(ctx, stop)
