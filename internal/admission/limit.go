@@ -19,6 +19,8 @@ const (
 	slowestCounted = 4 * latencyTarget
 	// delayBusy is the average delay of the scheduler from which the processors count as saturated.
 	delayBusy = 8 * time.Millisecond
+	// delaySevere is the delay from which they are what the node lacks most. A node that is only fully used stays below.
+	delaySevere = 32 * time.Millisecond
 	// delayIdle is the delay below which they clearly have room.
 	delayIdle = 2 * time.Millisecond
 	// delayMax is the longest delay that is accepted. A heartbeat and its response wait for the
@@ -115,7 +117,7 @@ func (l *limiter) saturated(now time.Time) bool {
 
 // lack returns what a saturated node is shortest of.
 func (l *limiter) lack(now time.Time) Lack {
-	if l.delay > 4*delayBusy || now.Sub(l.reported) >= lackKept {
+	if l.delay > delaySevere || now.Sub(l.reported) >= lackKept {
 		return LackCPU
 	}
 	return l.other

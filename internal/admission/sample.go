@@ -45,7 +45,7 @@ func (q *Queue) sample() {
 	waiting := own.waiting.Load()+forwarded.waiting.Load() > 0
 	growing := q.limiter.sample(now, now.Sub(q.due), waiting)
 	// The relief itself may empty the queue, so only spare CPU time ends it.
-	if (waiting || !q.pressedAt.IsZero()) && q.limiter.delay > delayBusy {
+	if waiting && q.limiter.delay > delaySevere || !q.pressedAt.IsZero() && q.limiter.delay > delayBusy {
 		if q.pressedAt.IsZero() {
 			q.reportLocked(true)
 		}

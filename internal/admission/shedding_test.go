@@ -159,6 +159,19 @@ func TestPressureLastsWhileTheProcessorIsSaturated(t *testing.T) {
 	})
 }
 
+// The relief costs memory.
+func TestFullyUsedNodeThatKeepsUpReportsNoPressure(t *testing.T) {
+	onNode(t, func(t *testing.T, n *node) {
+		var pressed atomic.Bool
+		n.pressure = pressed.Store
+		n.send(120, from(Sender{}), func() { n.compute(200 * time.Microsecond) })
+		time.Sleep(2 * time.Second)
+		if s := n.Status(); pressed.Load() || s.Waited == 0 || s.Delay < delayBusy {
+			t.Errorf("pressed: %t, with %+v", pressed.Load(), s)
+		}
+	})
+}
+
 func TestNodeForwardsLittleMoreThanOthersServe(t *testing.T) {
 	onNode(t, func(t *testing.T, n *node) {
 		var atLeader, served, refused atomic.Int64
