@@ -127,7 +127,7 @@ func (v view) countsAt(c *keyCounts, at kv.Version) (_ *keyCounts, err error) {
 // count sets resp.Count, after the rest of a read was answered. known must not be newer than the view.
 func (r *Replica) count(v view, known *keyCounts, req *kvpb.ReadRequest, resp *kvpb.ReadResponse) (err error) {
 	at := min(kv.Version(cmp.Or(resp.At, req.At, uint64(versionMax))), v.applied.LastVersion)
-	keys, whole := kv.Span{Start: req.Count.Start, End: req.Count.End}.Bounded(), kv.ShardSpan(v.desc).Bounded()
+	keys, whole := bounded(kv.Span{Start: req.Count.Start, End: req.Count.End}), bounded(kv.ShardSpan(v.desc))
 	if s := req.Scan; s != nil && len(resp.Resume)+len(s.Delimiter) == 0 && bytes.Equal(s.Start, req.Count.Start) && bytes.Equal(s.End, req.Count.End) {
 		resp.Count = int64(len(resp.Items))
 		return nil

@@ -53,7 +53,7 @@ func (s *scan) run() error {
 	}
 	s.limit = pageLimit(s.req.Limit, kv.ScanItemsDefault, kv.ScanItemsMax)
 	s.limitBytes = pageLimit(s.req.LimitBytes, kv.ScanBytesMax, kv.ScanBytesMax)
-	whole := kv.Span{Start: s.start, End: s.end}.Bounded()
+	whole := bounded(kv.Span{Start: s.start, End: s.end})
 	s.end = whole.End
 	sparse, err := s.sparse(whole)
 	if err != nil {
@@ -72,6 +72,17 @@ func (s *scan) run() error {
 	return nil
 }
 
+// afterAllKeys follows the greatest possible key, so it is longer than any. It must not be changed.
+var afterAllKeys = slices.Clip(kv.Span{}.Bounded().End)
+
+// bounded is kv.Span.Bounded with a shared end.
+func bounded(s kv.Span) kv.Span {
+	if len(s.End) == 0 {
+		s.End = afterAllKeys
+	}
+	return s.Bounded()
+}
+
 // walk adds the keys of a span that are in the remaining range, until the page is full.
 func (s *scan) walk(span kv.Span) error {
 	pieces := s.piecesIn(span.Start, span.End)
@@ -84,6 +95,9 @@ func (s *scan) walk(span kv.Span) error {
 		start, end := c.clip(slices.MaxFunc([][]byte{span.Start, s.start}, bytes.Compare), slices.MinFunc([][]byte{span.End, s.end}, bytes.Compare))
 		if bytes.Compare(start, end) >= 0 {
 			continue
+		}
+		if bytes.Equal(end, afterAllKeys) {
+			end = nil // the iterator would copy it
 		}
 		s.it.SetBounds(c.dataSpan(start, end))
 		if err := walk(c.space); err != nil || s.done {
