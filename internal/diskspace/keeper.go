@@ -19,10 +19,13 @@ import (
 const (
 	// reclaimEvery is how often a node measures its data and frees the space of deleted data.
 	reclaimEvery = 3 * time.Second
-	// Measuring takes time for each replica. While the disk has room, a node skips one round for each
-	// replicasPerRound replicas, and roundsWhileBusy more while requests wait.
+	// Measuring takes about 0.4 ms for each replica with data. While the disk has room, a node skips one round
+	// for each replicasPerRound replicas, and roundsWhileBusy more while requests wait.
 	replicasPerRound = 128
 	roundsWhileBusy  = 4
+	// After a round that found nothing to free, it skips one for each replicasPerTidyRound, up to tidyRoundsMax.
+	replicasPerTidyRound = 16
+	tidyRoundsMax        = 9
 	// A node with a full disk says so to the others every announceEvery. They believe it for
 	// announceValid.
 	announceEvery = 500 * time.Millisecond
@@ -64,20 +67,27 @@ func (k *Keeper) Start(host *raftnode.Host, mesh peer.Mesh, busy func() bool) {
 	var ctx context.Context
 	ctx, k.cancel = context.WithCancel(context.Background())
 	reclaimer := store.NewReclaimer(k.db)
-	skipped := 0
+	skipped, tidy := 0, false
 	k.wg.Go(func() {
 		every(ctx, reclaimEvery, func() {
-			skip := len(host.Replicas()) / replicasPerRound
-			if busy() {
-				skip += roundsWhileBusy
-			}
+			skip := roundsToSkip(len(host.Replicas()), tidy, busy())
 			if skipped++; skipped > skip || k.reserve.current().level >= levelLow {
-				skipped = 0
-				k.reclaim(ctx, reclaimer)
+				skipped, tidy = 0, !k.reclaim(ctx, reclaimer)
 			}
 		})
 	})
 	k.wg.Go(func() { every(ctx, announceEvery, func() { k.announce(host, mesh) }) })
+}
+
+func roundsToSkip(replicas int, tidy, busy bool) int {
+	skip := replicas / replicasPerRound
+	if tidy {
+		skip = max(skip, min(replicas/replicasPerTidyRound, tidyRoundsMax))
+	}
+	if busy {
+		skip += roundsWhileBusy
+	}
+	return skip
 }
 
 // Use returns what the disk holds, except for the Raft logs.
@@ -109,15 +119,18 @@ func every(ctx context.Context, interval time.Duration, do func()) {
 	}
 }
 
-func (k *Keeper) reclaim(ctx context.Context, reclaimer *store.Reclaimer) {
+// reclaim runs one round, and reports whether it found space to free.
+func (k *Keeper) reclaim(ctx context.Context, reclaimer *store.Reclaimer) bool {
 	usage, err := reclaimer.Measure(ctx)
 	k.data.Store(&usage)
 	if err != nil && ctx.Err() == nil {
 		k.log.Debug("cannot measure all data", "err", err) // the engine logs damage itself
 	}
-	if _, err := reclaimer.Reclaim(ctx, k.reserve.current().level >= levelLow); err != nil && ctx.Err() == nil {
+	found, err := reclaimer.Reclaim(ctx, k.reserve.current().level >= levelLow)
+	if err != nil && ctx.Err() == nil {
 		k.log.Debug("cannot free all space; trying again", "err", err) // and failed compactions
 	}
+	return found
 }
 
 // announce tells the nodes that share shards with this one that its disk is full, if it is. A node of
