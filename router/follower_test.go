@@ -49,39 +49,30 @@ func TestAFollowerThatLagsIsNotAsked(t *testing.T) {
 	})
 }
 
-func TestALateFollowerDoesNotPassItsReadsOn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
-		c.mustPut("k")
-		c.readIndex = func(ctx context.Context, _ kv.NodeID, _ kv.ShardID) error {
-			time.Sleep(time.Second / 2)
-			return ctx.Err()
-		}
-		c.router(2).delay = func() time.Duration { return 100 * time.Millisecond }
-		if _, served := c.mustGet(2, "k", kv.ReadOptions{}); served.Node != 2 {
-			t.Errorf("node %s answered", served.Node)
-		}
-	})
-}
-
-func TestAFloodedFollowerDoesNotPassItsReadsOn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
-		c.mustPut("k")
-		c.readIndex = func(ctx context.Context, _ kv.NodeID, _ kv.ShardID) error {
-			time.Sleep(time.Second / 2)
-			return ctx.Err()
-		}
-		queue := admission.New(nil)
-		defer queue.Close()
-		c.router(2).queue = queue
-		queue.TryEnter(admission.Request{Cost: 1 << 30})
-		go func() { _, _ = queue.Enter(t.Context(), admission.Request{Cost: 1}) }()
-		synctest.Wait()
-		if _, served := c.mustGet(2, "k", kv.ReadOptions{}); served.Node != 2 {
-			t.Errorf("node %s answered", served.Node)
-		}
-	})
+func TestABusyFollowerDoesNotPassItsReadsOn(t *testing.T) {
+	for name, burden := range map[string]func(*testing.T, *Router){
+		"late": func(_ *testing.T, r *Router) { r.delay = func() time.Duration { return 100 * time.Millisecond } },
+		"flooded": func(t *testing.T, r *Router) {
+			r.queue = admission.New(nil)
+			t.Cleanup(r.queue.Close)
+			r.queue.TryEnter(admission.Request{Cost: 1 << 30})
+			go func() { _, _ = r.queue.Enter(t.Context(), admission.Request{Cost: 1}) }()
+			synctest.Wait()
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3)
+			c.mustPut("k")
+			c.readIndex = func(ctx context.Context, _ kv.NodeID, _ kv.ShardID) error {
+				time.Sleep(time.Second / 2)
+				return ctx.Err()
+			}
+			burden(t, c.router(2))
+			if _, served := c.mustGet(2, "k", kv.ReadOptions{}); served.Node != 2 {
+				t.Errorf("%s: node %s answered", name, served.Node)
+			}
+		})
+	}
 }
 
 // A replica whose copy is damaged leaves the read to the leader.
