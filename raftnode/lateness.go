@@ -23,17 +23,13 @@ func (h *Host) lateness(node kv.NodeID) time.Duration {
 	return min(waitsPerMessage*h.opts.Scale.Delay(node), latenessMax*h.opts.Timing.Heartbeat)
 }
 
-const (
-	// A node excuses silence from a lateness of Timing.Heartbeat/excuseShare on, and again after as long.
-	excuseShare = adapter.ExcuseShare
-	// excuseFactor times the lateness is how long a leader then keeps its office beyond Timing.Lease.
-	excuseFactor = 3
-)
+// excuseFactor times the lateness is how long a leader keeps its office beyond Timing.Lease while silence is excused.
+const excuseFactor = 3
 
 // excuseSilence postpones the timeouts of all replicas if any node is late. It returns a channel that says
 // when to call it again, or nil.
 func (h *Host) excuseSilence() <-chan time.Time {
-	late, every := h.lateness(0), h.opts.Timing.Heartbeat/excuseShare
+	late, every := h.lateness(0), h.opts.Timing.Heartbeat/adapter.ExcuseShare
 	until := time.Now()
 	if h.lateness(h.opts.Node) < every {
 		// The beats of thousands of idle shards delay pings too. A node that has time itself waits for a
