@@ -122,8 +122,8 @@ func (g *generator) run(ctx context.Context) (f figure, err error) {
 	}
 	defer func() { err = errors.Join(err, release()) }()
 	cpu, others, written, start := processorTime(t.pids), otherTime(t.pids), writtenBytes(t.pids), time.Now()
-	if l.floods {
-		f, err = flood(ctx, d, t.endpoints, l.clients, config.Duration)
+	if l.flood != nil {
+		f, err = flood(ctx, d, t.endpoints, l.flood, config)
 	} else if l.watches > 0 {
 		var w watchFigure
 		w, err = measurePuts(ctx, d, watchLoad{watches: l.watches, writers: l.clients}, config.Duration)

@@ -2,13 +2,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"html"
-	"io"
 	"math"
 	"math/rand/v2"
-	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -37,54 +35,74 @@ func overloadSuite(o options) suite {
 		etcd(o, etcdName, 1),
 	}
 	for _, n := range []int{100, 400, 1500, 4500} {
-		s.loads = append(s.loads, load{name: fmt.Sprintf("%d clients", n), workload: workload("put"), clients: n, shared: true, floods: true})
+		s.loads = append(s.loads, load{name: fmt.Sprintf("%d clients", n), workload: workload("put"), clients: n, shared: true, flood: putOf(100)})
 	}
 	return s
 }
 
-// plainPut returns a put over a separate connection, as by a program without a client library.
-func plainPut(endpoint string) (put func(context.Context, string, []byte) error, done func()) {
-	c := &http.Client{Transport: &http.Transport{}}
-	return func(ctx context.Context, key string, value []byte) error {
-		req, err := http.NewRequestWithContext(ctx, http.MethodPut, endpoint+"/v1/kv/"+key, strings.NewReader(string(value)))
-		if err != nil {
-			return err
+// floodRequest sends one request of a flood. key returns a random key that exists.
+type floodRequest func(ctx context.Context, s bench.Session, key func() string) error
+
+func putOf(size int) floodRequest {
+	value := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // it cannot fail
+	return func(ctx context.Context, s bench.Session, key func() string) error { return s.Put(ctx, key(), value) }
+}
+
+// floodsSuite is overloadSuite with other requests.
+func floodsSuite(o options) suite {
+	s, value := overloadSuite(o), make([]byte, 100)
+	s.name, s.loads, s.chartFile = "floods", nil, ""
+	add := func(name string, send floodRequest) {
+		for _, n := range []int{400, 1500, 4500} {
+			s.loads = append(s.loads, load{
+				name: fmt.Sprintf("%s, %d clients", name, n), workload: workload("put"), clients: n, shared: true, flood: send, thorough: n == 1500,
+			})
 		}
-		resp, err := c.Do(req)
-		if err != nil {
-			return err
-		}
-		defer resp.Body.Close()
-		if _, err = io.Copy(io.Discard, resp.Body); err == nil && resp.StatusCode >= http.StatusBadRequest {
-			err = errors.New(resp.Status)
-		}
+	}
+	add("get", func(ctx context.Context, s bench.Session, key func() string) error {
+		_, err := s.Get(ctx, key(), false)
 		return err
-	}, c.CloseIdleConnections
+	})
+	add("scan of 100", func(ctx context.Context, s bench.Session, key func() string) error {
+		_, err := s.Scan(ctx, key(), 100)
+		return err
+	})
+	add("put of one key", func(ctx context.Context, s bench.Session, _ func() string) error { return s.Put(ctx, "hot", value) })
+	add("transaction of 2 keys", func(ctx context.Context, s bench.Session, key func() string) error {
+		return s.Txn(ctx, slices.Compact([]string{key(), key()}), value)
+	})
+	add("put of 16 KiB", putOf(16<<10))
+	return s
 }
 
 // flood runs clients that give up after patience, and pause for about a second after a failure. They use the
 // endpoints, or the driver if there are none.
-func flood(ctx context.Context, d bench.Driver, endpoints []string, clients int, duration time.Duration) (figure, error) {
+func flood(ctx context.Context, d bench.Driver, endpoints []string, send floodRequest, config bench.Config) (figure, error) {
 	session, err := d.Session(ctx)
 	if err != nil {
 		return figure{}, err
 	}
 	begin := time.Now().Add(floodWarmup)
-	ctx, cancel := context.WithDeadline(ctx, begin.Add(duration))
+	ctx, cancel := context.WithDeadline(ctx, begin.Add(config.Duration))
 	defer cancel()
+	sendInTime := func(s bench.Session) error {
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		return send(ctx, s, config.RandomKey)
+	}
 	var served, failed atomic.Int64
 	var all sync.WaitGroup
-	for i := range clients {
+	for i := range config.Clients {
 		all.Go(func() {
-			put := session.Put
+			own := session
 			if len(endpoints) > 0 {
-				var done func()
-				put, done = plainPut(endpoints[i%len(endpoints)])
-				defer done()
+				own = newPlainSession(endpoints[i%len(endpoints)])
+				defer own.Close()
 			}
 			for wait := rand.N(floodRamp); pause.For(ctx, wait); {
 				count := &served
-				if wait = 0; putInTime(ctx, put) != nil {
+				if wait = 0; sendInTime(own) != nil {
 					count, wait = &failed, time.Second/2+rand.N(time.Second)
 				}
 				if ctx.Err() == nil && time.Now().After(begin) {
@@ -94,21 +112,14 @@ func flood(ctx context.Context, d bench.Driver, endpoints []string, clients int,
 		})
 	}
 	all.Wait()
-	return figure{opsPerSecond: float64(served.Load()) / duration.Seconds(), failed: failed.Load()}, session.Close()
-}
-
-func putInTime(ctx context.Context, put func(context.Context, string, []byte) error) error {
-	const letters = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	return put(ctx, fmt.Sprintf("%c%d", letters[rand.N(len(letters))], rand.N(1000)), make([]byte, 100))
+	return figure{opsPerSecond: float64(served.Load()) / config.Duration.Seconds(), failed: failed.Load()}, session.Close()
 }
 
 func overloadTables(res *results, o options) string {
 	var b strings.Builder
-	o.warmup, o.keys = floodWarmup, 62_000
+	o.warmup = floodWarmup
 	fmt.Fprintf(&b, "%s. Each machine may use %.0f %% of a core.\n\n%s", o.conditions(), overloadShare*100, res.disturbance())
-	res.table(&b, "puts per second within 2 s", func(f figure) float64 { return f.opsPerSecond }, "", "%.0f")
+	res.table(&b, "requests per second within 2 s", func(f figure) float64 { return f.opsPerSecond }, "", "%.0f")
 	res.failures(&b)
 	return b.String()
 }

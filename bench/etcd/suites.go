@@ -33,12 +33,12 @@ type load struct {
 	shared   bool // the clients are goroutines that share one client of the library
 	anyNode  bool // the clients are spread over the nodes, as by a load balancer, and know no leaders
 	data     data
-	items    int  // of a scan; 0 = 100
-	updates  bool // puts compare the key's revision first
-	pages    bool // scans are the next page of a list of all its data
-	watches  int  // if there are any, their events count, not the puts
-	floods   bool // see flood
-	thorough bool // left out by -quick
+	items    int          // of a scan; 0 = 100
+	updates  bool         // puts compare the key's revision first
+	pages    bool         // scans are the next page of a list of all its data
+	watches  int          // if there are any, their events count, not the puts
+	flood    floodRequest // if there is one, impatient clients send it instead of the workload
+	thorough bool         // left out by -quick
 }
 
 // data is what a load finds in the database. The zero value is -keys values of 100 bytes.
@@ -58,7 +58,7 @@ func workload(name string) bench.Workload {
 }
 
 func suites(o options) []suite {
-	all := []suite{smallSuite(o), largeSuite(o), portSuite(o), scaleSuite(o), keyspacesSuite(o), overloadSuite(o)}
+	all := []suite{smallSuite(o), largeSuite(o), portSuite(o), scaleSuite(o), keyspacesSuite(o), overloadSuite(o), floodsSuite(o)}
 	for i := range all {
 		all[i].loads = slices.DeleteFunc(all[i].loads, func(l load) bool { return l.thorough && o.quick || !matches(l.name, o.load) })
 	}

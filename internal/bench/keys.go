@@ -30,6 +30,9 @@ func keyOf(prefix string, i uint64) string {
 	return string(b)
 }
 
+// RandomKey returns one of the keys that Load writes.
+func (c *Config) RandomKey() string { return keyOf(c.KeyPrefix, rand.Uint64N(c.Keys)) }
+
 // KeyPrefixes returns the prefixes that all generated keys have, and no others.
 func KeyPrefixes(prefix string) []string {
 	out := make([]string, len(digits))
