@@ -16,6 +16,7 @@ import (
 //	   quantities and ranges, fences, and OP_TOUCH
 //	3  EntryFormat3: what Level3 adds
 //	4  EntryFormat4: what Level4 adds
+//	5  EntryFormat5: what Level5 adds
 //
 // Replicas of two releases have to compute the same from the same entry. So whatever
 // changes the result needs a new format: a new kind of command, operation or guard, a
@@ -26,11 +27,12 @@ import (
 //  2. Propose such commands only once the cluster has the Level of the same number. Until
 //     then an older replica would stop, and a shard could lose its majority.
 const (
-	EntryFormat             = EntryFormat4
+	EntryFormat             = EntryFormat5
 	EntryFormatPlain        = 1
 	EntryFormatTransactions = 2
 	EntryFormat3            = 3
 	EntryFormat4            = 4
+	EntryFormat5            = 5
 )
 
 // Stamp is what a leader adds to the commands of one log entry.

@@ -14,6 +14,7 @@ const (
 	Level2 Level = 2 // transactions over several shards, watches, locks and backups
 	Level3 Level = 3 // node.json records the level, and older releases refuse the data directory
 	Level4 Level = 4 // docs/upgrades.md lists what it adds
+	Level5 Level = 5 // likewise
 
-	LevelNewest = Level4
+	LevelNewest = Level5
 )

@@ -56,12 +56,12 @@ func TestOlderMembers(t *testing.T) {
 
 // A member's peer protocol shows which levels it knows.
 func TestMembersMustKnowTheLevel(t *testing.T) {
-	for level, oldest := range map[kv.Level]int{kv.Level2: 1, kv.Level3: 2, kv.Level4: 3} {
+	for level, oldest := range map[kv.Level]int{kv.Level2: 1, kv.Level3: 2, kv.Level4: 3, kv.Level5: 4} {
 		id, err := openIdentity(vfs.NewMem(), "")
 		if err = errors.Join(err, id.raiseLevel(level)); err != nil {
 			t.Fatal(err)
 		}
-		for protocol := 1; protocol <= 3; protocol++ {
+		for protocol := 1; protocol <= 4; protocol++ {
 			if err := id.admit(peer.PeerInfo{Protocol: protocol}); (err == nil) != (protocol >= oldest) {
 				t.Errorf("level %d, protocol %d: %v", level, protocol, err)
 			}

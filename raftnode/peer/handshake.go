@@ -31,7 +31,7 @@ const (
 	flagRenewal = 1
 
 	protocolMin = ProtocolFirst
-	protocolMax = 3 // all have the same frames; protocol n shows that the node knows level n+1
+	protocolMax = 4 // all have the same frames; protocol n shows that the node knows level n+1
 )
 
 // ProtocolFirst is the peer protocol of the releases up to kv.Level2.
