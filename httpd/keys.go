@@ -302,6 +302,7 @@ func (s *Server) putKey(x *exchange) error {
 	if err := x.plainBody(); err != nil {
 		return err
 	}
+	x.gate.About(w.op.Key)
 	body, err := x.readBody(kv.RawBodyBytesMax)
 	if err != nil {
 		return err

@@ -29,6 +29,8 @@ type attempts struct {
 	// patient is set for a request that waits its turn at a full queue: a write of more than largeBytes, a
 	// renewal or revocation of leases, a step of a transaction that holds locks, and what its sender marks.
 	patient bool
+	// failing means that the latest attempt found no node that serves the shard.
+	failing bool
 
 	// doubt means that an attempt of a write may have been applied, or that the latest attempt
 	// of a read had no answer.
@@ -48,11 +50,15 @@ type attempts struct {
 	turn      int                   // rotates over the voters
 	newLeader bool                  // the latest attempt ended early because another node leads
 
+	silence
+	times *retryTimes
+}
+
+// silence is what a request knows of nodes that do not answer.
+type silence struct {
 	sent       time.Time // when the latest attempt at another node began
 	silent     kv.NodeID // the latest node that did not answer
 	avoidUntil time.Time // until then, silent is asked only if there is no other node
-
-	times *retryTimes
 }
 
 // target returns the node to ask for the leader of d. It returns the node of the latest attempt
@@ -102,7 +108,7 @@ func (a *attempts) answered(shard kv.ShardID, node kv.NodeID) {
 	if node != a.r.self {
 		a.r.leaders.set(shard, node)
 	}
-	a.asked = 0
+	a.asked, a.failing = 0, false
 }
 
 // nextVoter returns the voters in turn. It returns this node only if there is no other: its
@@ -140,6 +146,9 @@ func (a *attempts) timeout() time.Duration {
 // again decides what follows a failed attempt. It returns nil when it is time for the next
 // attempt, or the request's final error.
 func (a *attempts) again(ctx context.Context, cause error) error {
+	if e := asError(cause); e.Cause == admission.ErrShardFull {
+		return a.failure(ctx, e)
+	}
 	e := a.note(cause)
 	if e.Code == kv.CodeOverloaded && a.asked != 0 && a.asked != a.r.self {
 		a.r.queue.Lacks(admission.LackPeers)
@@ -179,7 +188,7 @@ func (a *attempts) again(ctx context.Context, cause error) error {
 		h(a.op, e.Code)
 	}
 	defer a.bookPause(t, pause)
-	if err := a.r.sleep(ctx, delay); err != nil {
+	if err := a.pause(ctx, e, delay); err != nil {
 		if kv.CodeOf(err) == kv.CodeDraining {
 			e = kv.AsError(err)
 		}

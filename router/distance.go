@@ -22,6 +22,37 @@ func (r *Router) farthest(d *kvpb.ShardDescriptor) (far time.Duration) {
 	return far
 }
 
+// distance estimates how long a request to the shard d travels: to its leader, and from there to a majority. A node
+// knows only its own round trips, so they stand in for the leader's.
+func (n *network) distance(d *kvpb.ShardDescriptor, self, leader kv.NodeID) time.Duration {
+	var toLeader time.Duration
+	trips, voters := make([]time.Duration, 0, 8), 0
+	for _, rep := range d.GetReplicas() {
+		if rep.Role == kvpb.ReplicaRole_ROLE_NONVOTER {
+			continue
+		}
+		voters++
+		node := kv.NodeID(rep.Node)
+		if node == self {
+			trips = append(trips, 0)
+		} else if trip, answers := n.roundTrip(node); answers {
+			trips = append(trips, trip)
+			if node == leader {
+				toLeader = trip
+			}
+		}
+	}
+	if len(trips) <= voters/2 {
+		return toLeader
+	}
+	slices.Sort(trips)
+	return toLeader + trips[voters/2]
+}
+
+func hasReplicaOn(d *kvpb.ShardDescriptor, node kv.NodeID) bool {
+	return slices.ContainsFunc(d.Replicas, func(rep *kvpb.ReplicaDescriptor) bool { return kv.NodeID(rep.Node) == node })
+}
+
 // nearestFirst returns the replicas of d on other nodes in the order of their distance, and those that
 // do not answer last. The nearest take turns.
 func (r *Router) nearestFirst(d *kvpb.ShardDescriptor) []*kvpb.ReplicaDescriptor {

@@ -116,12 +116,12 @@ func (r *Router) servePropose(ctx context.Context, req []byte, arrived time.Time
 	}
 	ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
 	defer cancel()
-	ticket, err := r.admit(ctx, OpWrite, shard, msg.Sender, admission.Cost(int(msg.Versions), int64(len(msg.Command))))
+	turn, err := r.admit(ctx, OpWrite, shard, msg.Sender, admission.Cost(int(msg.Versions), int64(len(msg.Command))), true)
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
-		ticket.Leave(err == nil)
+		turn.end(err)
 		reportFailed(ctx, r.hooks.Failed, OpWrite, shard, err)
 	}()
 	if r.check != nil {
@@ -182,12 +182,12 @@ func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (
 	}
 	ctx, cancel := withTimeoutUs(ctx, msg.TimeoutUs)
 	defer cancel()
-	ticket, err := r.admit(ctx, OpRead, shard, msg.Sender, readCost(&msg))
+	turn, err := r.admit(ctx, OpRead, shard, msg.Sender, readCost(&msg), msg.Linearizable)
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
-		ticket.Leave(err == nil)
+		turn.end(err)
 		reportFailed(ctx, r.hooks.Failed, OpRead, shard, err)
 	}()
 	var resp *kvpb.ReadResponse

@@ -5,13 +5,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/kv"
 )
 
 // handlerGate limits the forwarded requests that are being served, and owns their goroutines.
 type handlerGate struct {
 	limits  Limits
-	base    context.Context // ends with close
+	queue   *admission.Queue // if set, work from start gives up its place while it waits for a shard
+	base    context.Context  // ends with close
 	cancel  context.CancelFunc
 	closing <-chan struct{}
 
@@ -48,7 +50,7 @@ func (g *handlerGate) admit(size int) *kv.Error {
 	switch {
 	case g.closed:
 		return kv.Errorf(kv.CodeDraining, kv.OutcomeNotApplied, "this node is shutting down")
-	case g.serving >= g.limits.ForwardsMax, g.serving > 0 && g.bytes+size > g.limits.ForwardBytesMax:
+	case g.serving >= g.limits.ForwardsMax, g.bytes > 0 && g.bytes+size > g.limits.ForwardBytesMax:
 		return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "%d forwarded requests of %d bytes are being served", g.serving, g.bytes)
 	}
 	g.serving++
@@ -65,6 +67,20 @@ func (g *handlerGate) release(size int) {
 	g.running.Done()
 }
 
+// Park implements admission.Holder for one request's place. Its bytes still count.
+func (g *handlerGate) Park() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.serving--
+}
+
+// Resume implements admission.Holder.
+func (g *handlerGate) Resume() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.serving++
+}
+
 // start runs fn on a new goroutine. It reports false if there is no room for another one.
 func (g *handlerGate) start(fn func(context.Context)) bool {
 	if g.admit(0) != nil {
@@ -72,7 +88,9 @@ func (g *handlerGate) start(fn func(context.Context)) bool {
 	}
 	go func() {
 		defer g.release(0)
-		fn(g.base)
+		call := &admission.Call{Context: g.base, Queue: g.queue, Origin: admission.FromNode, Place: g}
+		defer call.End()
+		fn(call)
 	}()
 	return true
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
@@ -79,8 +80,14 @@ func (r *Router) readLinearizable(ctx context.Context, a *attempts, d *kvpb.Shar
 }
 
 // readLatest reads from this node's replica if possible, otherwise at the leader.
-func (r *Router) readLatest(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor, req *kvpb.ReadRequest) (*kvpb.ReadResponse, kv.NodeID, error) {
+func (r *Router) readLatest(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor,
+	req *kvpb.ReadRequest) (_ *kvpb.ReadResponse, _ kv.NodeID, err error) {
 	shard := kv.ShardID(d.Shard)
+	visit, err := admission.Begin(ctx, a.step(d, cmp.Or(r.localLeader(shard), r.leaders.get(shard))))
+	if err != nil {
+		return nil, 0, err
+	}
+	defer func() { visit.End(responded(err)) }()
 	a.desc = d
 	if a.tries == 0 {
 		if resp, ok := r.readFollower(ctx, d, req); ok {
@@ -97,7 +104,7 @@ func (r *Router) readLatest(ctx context.Context, a *attempts, d *kvpb.ShardDescr
 	}
 	msg := &routerpb.ForwardRead{Shard: d.Shard, Linearizable: true, Request: req}
 	var resp *kvpb.ReadResponse
-	err := a.forward(ctx, d, node, func(ctx context.Context) (err error) {
+	err = a.forward(ctx, d, node, func(ctx context.Context) (err error) {
 		resp, err = r.sendRead(ctx, node, msg)
 		return err
 	})
@@ -157,6 +164,15 @@ func (r *Router) readStale(ctx context.Context, a *attempts, d *kvpb.ShardDescri
 	shard := kv.ShardID(d.Shard)
 	req.At, req.MinVersion = uint64(opts.At), uint64(max(opts.At, opts.MinVersion))
 	req.ThroughLocks = req.MinVersion == 0 && opts.MaxStaleness == 0
+	if opts.MaxStaleness > 0 || !hasReplicaOn(d, r.self) { // it may wait for other nodes
+		step := a.step(d, 0)
+		step.AnyReplica = true
+		visit, err := admission.Begin(ctx, step)
+		if err != nil {
+			return nil, kv.Served{}, err
+		}
+		defer visit.End(false)
+	}
 	// With a bound, the replica may have to ask its leader. The short timeout leaves time for
 	// the other replicas if only this node cannot reach the leader.
 	here, cancel := context.WithTimeout(ctx, a.timeout()/8+2*r.farthest(d))

@@ -148,6 +148,9 @@ type Options struct {
 	// RoundTrip returns the measured round trip to a node, and reports whether the node answers. It
 	// must be cheap. If nil, all nodes are equally near.
 	RoundTrip func(kv.NodeID) (time.Duration, bool)
+	// Describe returns the descriptor of a shard, nil if it is not known. It must be cheap. If it is nil, the
+	// majorities of forwarded requests count as near.
+	Describe func(kv.ShardID) *kvpb.ShardDescriptor
 	// History returns the cluster's setting of that name. The shorter it is, the more often watches
 	// of quiet ranges advance. If nil, they advance once a minute.
 	History func() time.Duration
@@ -192,6 +195,7 @@ type network struct {
 	roundTrip func(kv.NodeID) (time.Duration, bool)
 	queue     *admission.Queue     // for their requests
 	delay     func() time.Duration // queue.Delay
+	describe  func(kv.ShardID) *kvpb.ShardDescriptor
 }
 
 // ownReplicas gives access to this node's replicas.
@@ -207,7 +211,7 @@ func New(o Options) *Router {
 		self:        o.Self,
 		ownReplicas: ownReplicas{o.Local, o.Propose, o.Expirer},
 		shards:      o.Map,
-		network:     network{o.Peers, o.RoundTrip, o.Queue, o.Queue.Delay},
+		network:     network{o.Peers, o.RoundTrip, o.Queue, o.Queue.Delay, o.Describe},
 		now:         o.Now,
 		check:       o.Check,
 		log:         o.Logger,
@@ -231,6 +235,7 @@ func New(o Options) *Router {
 	r.leaders.nodes = map[kv.ShardID]kv.NodeID{}
 	r.handlers.init(r.limits)
 	r.background.init(Limits{ForwardsMax: r.limits.UnlocksMax})
+	r.background.queue = o.Queue
 	r.watches.init(r, o.History)
 	return r
 }

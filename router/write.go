@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
@@ -182,8 +183,13 @@ func (r *Router) propose(ctx context.Context, a *attempts, d *kvpb.ShardDescript
 	served := kv.Served{Shard: shard, Node: node}
 	t := timing.From(ctx)
 	defer t.Served(shard, node)
+	step := a.step(d, node)
+	step.HoldsLocks = p.After != 0
+	visit, err := admission.Begin(ctx, step)
+	if err != nil {
+		return nil, served, err
+	}
 	var answer []byte
-	var err error
 	if node == r.self {
 		answer, err = r.proposeHere(ctx, shard, p)
 	} else {
@@ -192,6 +198,7 @@ func (r *Router) propose(ctx context.Context, a *attempts, d *kvpb.ShardDescript
 			return err
 		})
 	}
+	visit.End(responded(err))
 	if err != nil {
 		return nil, served, err
 	}

@@ -9,9 +9,11 @@
 //  1. A request that is refused here has not begun.
 //  2. Forwarded requests have a line of their own. A client's request keeps its place while it waits for
 //     another node, so two nodes with one line each could wait for each other.
-//  3. A request stops counting after two epochs at the latest. Those that wait for a shard without a
-//     leader, or for a slow client, cannot hold up others for long.
+//  3. A request stops counting after two epochs at the latest. Those that wait for an unknown
+//     reason, such as a slow client, cannot hold up others for long.
 //  4. An idle queue has no timer and no goroutine.
+//  5. A request that waits for an unavailable, silent or distant shard counts at that shard, and not in
+//     the node's budgets. A shard's bounds refuse only requests for that shard.
 //
 // # Files
 //
@@ -22,5 +24,8 @@
 //	limit.go    how much runs at once
 //	sample.go   the timer that measures the load
 //	sender.go   who a request is from, and what it costs
+//	call.go     what a request holds while the data plane serves it
+//	visit.go    when it gives that up
+//	shards.go   how many requests may wait for one shard
 //	status.go   figures, and who sends most
 package admission

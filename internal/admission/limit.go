@@ -32,6 +32,8 @@ const (
 	smoothing = 250 * time.Millisecond
 	// lackKept is how long a lack counts after it was reported.
 	lackKept = time.Second
+	// A node counts as strained once the delay has been severe for strainAfter, and for strainKept afterwards.
+	strainAfter, strainKept = 600 * time.Millisecond, 2 * time.Second
 	// forgetAfter is how long a limit is kept that no request has had to wait for.
 	forgetAfter = 10 * time.Second
 
@@ -66,6 +68,9 @@ type limiter struct {
 	usedAt   time.Time // when a request last had to wait
 	shields  bool      // see latencyShielded
 
+	severeSince time.Time // zero unless the last sample has confirmed a severe delay
+	strainedAt  time.Time
+
 	period
 }
 
@@ -86,7 +91,7 @@ func newLimiter(processors int) limiter {
 
 // resume begins to measure after a time without samples.
 func (l *limiter) resume(now time.Time) {
-	l.period = period{began: now}
+	l.period, l.severeSince = period{began: now}, time.Time{}
 	l.forget(now)
 }
 
@@ -108,11 +113,31 @@ func (l *limiter) finish(took time.Duration) {
 func (l *limiter) report(what Lack, now time.Time) {
 	if l.other, l.reported, l.cutAt = what, now, now; what == LackPeers {
 		l.finish(slowestCounted)
+		l.strainedAt = now
 	}
 }
 
 func (l *limiter) saturated(now time.Time) bool {
 	return l.delay > delayBusy || now.Sub(l.reported) < lackKept
+}
+
+// strained reports whether the node, or one that it forwards to, has lately been very short of CPU time.
+func (l *limiter) strained(now time.Time) bool { return now.Sub(l.strainedAt) < strainKept }
+
+// noteStrain judges a sample. One late sample raises the average for a while, but may only mean that the whole
+// process was paused, as happens on shared machines. A lack of CPU time delays the following samples too.
+func (l *limiter) noteStrain(now time.Time, delay time.Duration, waiting bool) {
+	switch {
+	case delay <= delayBusy || l.delay <= delaySevere:
+		l.severeSince = time.Time{}
+	case l.severeSince.IsZero():
+		l.severeSince = now
+	case now.Sub(l.severeSince) >= strainAfter:
+		l.strainedAt = now
+	}
+	if waiting && l.strained(now) { // the limit itself may be what keeps the delay low
+		l.strainedAt = now
+	}
 }
 
 // lack returns what a saturated node is shortest of.
@@ -129,6 +154,7 @@ func (l *limiter) sample(now time.Time, delay time.Duration, waiting bool) (grow
 	weight := min(1, float64(now.Sub(l.sampled))/float64(smoothing))
 	l.delay += time.Duration(weight * float64(delay-l.delay))
 	l.sampled = now
+	l.noteStrain(now, delay, waiting)
 	if l.waited = l.waited || waiting; l.waited {
 		l.usedAt = now
 	}

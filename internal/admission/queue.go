@@ -48,10 +48,12 @@ type Queue struct {
 	waiters  sync.Pool
 	pressure func(bool)
 	reading  atomic.Pointer[reading] // nil while no samples are taken
+	heavy    atomic.Bool             // see HoldsBytes
 
 	mu        sync.Mutex
 	lines     [2]line // for the node's clients, and for forwarded requests
 	limiter   limiter
+	shards    shards
 	epoch     uint64
 	epochAt   time.Time
 	tally     tally
@@ -86,6 +88,7 @@ func New(pressure func(on bool)) *Queue {
 	q := &Queue{pressure: pressure, yield: runtime.Gosched, limiter: newLimiter(runtime.GOMAXPROCS(0))}
 	q.lines[0] = line{shedders: shedders{}, flooders: shedders{}, wait: WaitFirst}
 	q.lines[1] = line{shedders: shedders{}, flooders: shedders{}, wait: forwardedWait, extra: forwardedExtra}
+	q.shards = shards{byID: map[kv.ShardID]*shard{}, working: map[*Call]struct{}{}}
 	return q
 }
 
@@ -114,6 +117,8 @@ type Ticket struct {
 	reserved bool
 	epoch    uint64
 	began    time.Time
+	idle     time.Duration // the part of its time that says nothing about the load
+	untimed  bool          // none of its time does
 
 	Waited time.Duration
 }
@@ -240,20 +245,26 @@ func (t *Ticket) Leave(timed bool) {
 	if q == nil {
 		return
 	}
-	t.queue = nil
 	now := time.Now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if age := q.epoch - t.epoch; age < 2 {
+	t.releaseLocked()
+	t.queue = nil
+	if timed && !t.untimed && !q.due.IsZero() {
+		q.limiter.finish(now.Sub(t.began) - t.idle)
+	}
+	q.dispatchLocked(now)
+}
+
+// releaseLocked makes the request stop counting against the limit.
+func (t *Ticket) releaseLocked() {
+	if age := t.queue.epoch - t.epoch; age < 2 {
 		t.line.running[age] -= t.cost
 	}
 	if t.reserved {
 		t.line.reserved--
 	}
-	if timed && !q.due.IsZero() {
-		q.limiter.finish(now.Sub(t.began))
-	}
-	q.dispatchLocked(now)
+	t.cost, t.reserved = 0, false
 }
 
 // Drop ends a request whose client has left while it waited, and returns its error.

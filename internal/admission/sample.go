@@ -66,11 +66,12 @@ func (q *Queue) sample() {
 			s.prune(now)
 		}
 	}
+	q.parkSilentLocked(now)
 	q.dispatchLocked(now)
 	switch {
 	case growing:
 		q.scheduleLocked(now, sampleSoon)
-	case own.cost()+forwarded.cost() > 0 || !q.pressedAt.IsZero():
+	case own.cost()+forwarded.cost()+q.shards.total.calls > 0 || !q.pressedAt.IsZero():
 		q.scheduleLocked(now, sampleEvery)
 	default:
 		q.due = time.Time{}

@@ -1,7 +1,5 @@
 package admission
 
-import "context"
-
 // Lane separates kinds of work, so that a flood of one kind leaves the others their share. The numbers
 // are sent to other nodes.
 type Lane uint32
@@ -45,30 +43,4 @@ func LaneOf(cost int) Lane {
 		return LaneLarge
 	}
 	return LaneSmall
-}
-
-type senderKey struct{}
-
-// senderContext needs one allocation, where context.WithValue needs two.
-type senderContext struct {
-	context.Context
-	sender Sender
-}
-
-func (c *senderContext) Value(key any) any {
-	if key == (senderKey{}) {
-		return &c.sender
-	}
-	return c.Context.Value(key)
-}
-
-// WithSender returns a context that names the sender of a request.
-func WithSender(ctx context.Context, s Sender) context.Context { return &senderContext{ctx, s} }
-
-// SenderOf returns the sender that a context names. It reports false for a node's own work.
-func SenderOf(ctx context.Context) (Sender, bool) {
-	if s, ok := ctx.Value(senderKey{}).(*Sender); ok {
-		return *s, true
-	}
-	return Sender{}, false
 }

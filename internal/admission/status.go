@@ -38,11 +38,15 @@ type Status struct {
 	Limit, Running int           // costs; the limit is that of the node's own clients
 	Waiting        int           // requests
 	Delay          time.Duration // of the scheduler, while requests run
+	// Parked is how many requests wait for a shard that is unavailable, silent or distant.
+	Parked int
 
 	// Since the start:
 	Waited  uint64 // requests that were admitted after a wait
 	Wait    time.Duration
 	Refused [len(reasons)]uint64
+	// ShardFull counts refusals with ErrShardFull. They are no sign of an overload.
+	ShardFull uint64
 
 	Overload *Overload // nil unless the node is overloaded
 }
@@ -64,9 +68,10 @@ type Share struct {
 
 // tally counts the requests that have had to wait.
 type tally struct {
-	waited  uint64
-	wait    time.Duration
-	refused [len(reasons)]uint64
+	waited    uint64
+	wait      time.Duration
+	refused   [len(reasons)]uint64
+	shardFull uint64
 
 	overload Overload
 	lack     Lack
@@ -172,7 +177,10 @@ func (q *Queue) Status() Status {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	t := &q.tally
-	s := Status{Limit: int(q.limiter.limit), Waited: t.waited, Wait: t.wait, Refused: t.refused}
+	s := Status{Limit: int(q.limiter.limit), Waited: t.waited, Wait: t.wait, Refused: t.refused, ShardFull: t.shardFull}
+	for _, at := range q.shards.byID {
+		s.Parked += at.waiting
+	}
 	for i := range q.lines {
 		s.Running += q.lines[i].cost()
 		s.Waiting += int(q.lines[i].waiting.Load())

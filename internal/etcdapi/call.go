@@ -86,6 +86,7 @@ func serveAs[R any](ctx context.Context, s *Server, info gateway.Info, token str
 func (c *call) admit(ctx context.Context, info gateway.Info, token string) error {
 	client := clientOf(ctx)
 	c.life, info.Place, info.Started, info.HasTurn = ctx, client.place, time.Now(), true
+	info.Turn, _ = ctx.Value(turnKey{}).(*gateway.Turn)
 	c.s.opts.Gateway.Begin(ctx, &c.Request, info)
 	c.TokenOfCertificate(client.commonName)
 	var noToken error

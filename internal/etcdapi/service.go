@@ -58,6 +58,9 @@ func (s *Server) unaryHandler(method grpc.MethodHandler, q queueing) grpc.Stream
 	}
 }
 
+// turnKey is the context key of a request's *gateway.Turn.
+type turnKey struct{}
+
 func (s *Server) inTurn(stream grpc.ServerStream, method grpc.MethodHandler, q queueing) (resp any, err error) {
 	ctx := stream.Context()
 	if q == unqueued {
@@ -74,6 +77,9 @@ func (s *Server) inTurn(stream grpc.ServerStream, method grpc.MethodHandler, q q
 	}
 	defer func() { turn.End(err == nil) }()
 	ctx = withQueued(ctx, time.Since(arrived))
+	if q == queued {
+		ctx = context.WithValue(ctx, turnKey{}, &turn)
+	}
 	return method(s, ctx, func(request any) error {
 		if q == queuedToBegin {
 			defer turn.End(false)

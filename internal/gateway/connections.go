@@ -47,7 +47,7 @@ type client struct {
 	data              budget
 	streams, watches  budget
 	sessions, waiting budget
-	turns             turns
+	turns             keyspaceTurns
 	bodies, answers   byteBudget
 	pace              pace
 	sawAt             atomic.Int64 // in Unix milliseconds, when activity noted it
@@ -124,8 +124,9 @@ func (a *connections) admit(conn net.Conn) bool {
 			data: budget{max: int64(a.limits.DataPerClient)}, streams: budget{max: int64(a.limits.StreamsPerClient)},
 			watches: budget{max: int64(a.limits.WatchesPerClient)},
 			bodies:  byteBudget{max: a.limits.BodyBytesPerClient}, answers: byteBudget{max: a.limits.AnswerBytesPerClient},
-			sessions: budget{max: SessionsPerClientMax}, waiting: budget{max: WaitingPerClientMax}, turns: newTurns(a.limits.DataPerClient),
-			pace: newPace(a.limits.LargeBytesPerClient),
+			sessions: budget{max: SessionsPerClientMax}, waiting: budget{max: WaitingPerClientMax},
+			turns: keyspaceTurns{places: a.limits.DataPerClient, waiting: WaitingPerClientMax},
+			pace:  newPace(a.limits.LargeBytesPerClient),
 		}
 	}
 	p := &Place{client: c, conn: conn, since: time.Now()}

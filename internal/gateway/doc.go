@@ -17,7 +17,8 @@
 // # Invariants
 //
 //  1. Every request has a deadline and a place in the budget of its class. A flood of one class does
-//     not lock the others out, and one client address has only a share of each budget.
+//     not lock the others out, and one client address has only a share of each budget. A request
+//     that waits for a shard counts at that shard instead.
 //  2. Keys are reached through the methods of Request alone. Each asks the policy about the very
 //     arguments that it hands on, so no edge can forget to ask. What is denied was not begun, and the
 //     refusal says nothing of what is stored or where. The exceptions have Unchecked in their names.
@@ -37,6 +38,7 @@
 //	slots.go                  requests in flight
 //	queue.go                  requests that wait while the node is saturated; see package admission
 //	early.go                  the same, before a request is parsed
+//	park.go                   requests that wait for a shard
 //	turns.go                  requests that wait before they are read
 //	keyspace*.go              keyspaces and their leases
 //	hold.go, bytebudget.go    bytes of bodies and responses in memory

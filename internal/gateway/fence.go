@@ -140,7 +140,9 @@ func (r *Request) deleteFenced(span kv.Span, w *Write) (deleted int, err error) 
 	id := r.id(w)
 	for n := 1; bytes.Compare(span.Start, span.End) < 0; n++ {
 		// The caller may delete the keys, and does not learn them.
-		page, err := r.g.opts.Data.Scan(r.ctx, kv.ScanRequest{Start: span.Start, End: span.End, KeysOnly: true, Limit: fencedPageKeys})
+		call := newCall(r.ctx, r, r.senderOf(work{key: span.Start}))
+		page, err := r.g.opts.Data.Scan(call, kv.ScanRequest{Start: span.Start, End: span.End, KeysOnly: true, Limit: fencedPageKeys})
+		call.End()
 		if err != nil {
 			e := *kv.AsError(err)
 			e.Outcome = kv.OutcomeNotApplied

@@ -51,11 +51,17 @@ type Gateway struct {
 
 	data, control, streams, watches, probes budget
 	sessions, waiting                       budget
-	turns                                   turns
+	turns                                   keyspaceTurns
 	outboxes                                outboxes
 	bodies, answers, ranges                 byteBudget
+	parked                                  byteBudget // see memoryOf
 	waitingWrites, queued                   atomic.Int64
 
+	shutdown
+}
+
+// shutdown is the state of Drain.
+type shutdown struct {
 	draining atomic.Bool
 	drain    chan struct{} // closed when draining begins
 }
@@ -80,11 +86,12 @@ func New(opts Options) *Gateway {
 		probes:      budget{max: int64(l.ProbesInFlight)},
 		sessions:    budget{max: sessionsMax},
 		waiting:     budget{max: waitingMax},
-		turns:       newTurns(l.DataInFlight),
+		turns:       keyspaceTurns{places: l.DataInFlight, waiting: waitingMax},
+		parked:      byteBudget{max: l.AnswerBytesInFlight / 2},
 		bodies:      byteBudget{max: l.BodyBytesInFlight},
 		answers:     byteBudget{max: l.AnswerBytesInFlight},
 		ranges:      byteBudget{max: l.RangeBytes},
-		drain:       make(chan struct{}),
+		shutdown:    shutdown{drain: make(chan struct{})},
 		outboxes:    outboxes{further: byteBudget{max: l.AnswerBytesInFlight / 2}, stallTime: l.StallTime},
 	}
 }

@@ -15,7 +15,12 @@ type held struct {
 	changes *Hold  // see shareChanges
 	outbox  Outbox // see Send
 	paced   bool   // what await let through last was counted
+
+	pacedByShard bool // see awaitShard
+	bytesParked  bool // see memoryOf
 }
+
+func (h *held) bytes() int64 { return h.bodies + h.answers + h.ranges }
 
 // BodyBytesFirst is the most that an edge allocates for a body before any of it has arrived. It is
 // small, because declaring a length costs the sender nothing.
@@ -84,12 +89,17 @@ func (r *Request) reserveBody(b Body) bool {
 
 // awaitBodyRoom waits for room for more bytes of the body.
 func (r *Request) awaitBodyRoom(more int64, large bool) (ok bool) {
-	wait := func() { ok = r.awaitRoom(r.bodyBudgets(), more, r.bodies) }
-	if large {
-		r.untimed(wait)
-	} else {
-		wait()
+	budgets := r.bodyBudgets()
+	if !large {
+		return r.awaitRoom(budgets, more, r.bodies)
 	}
+	r.untimed(func() {
+		ok = r.awaitRoom(budgets, more, r.bodies)
+		for ok && r.g.shardHeavy(r.key) { // since it joined the line
+			budgets.release(more)
+			ok = awaitShard(r, r.key) == nil && r.awaitRoom(budgets, more, r.bodies)
+		}
+	})
 	return ok
 }
 

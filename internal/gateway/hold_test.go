@@ -13,12 +13,12 @@ import (
 func TestPagesShareWhatIsFree(t *testing.T) {
 	g := New(Options{Limits: Limits{AnswerBytesInFlight: 16 << 20, AnswerBytesPerClient: 16 << 20}})
 	r := &Request{g: g}
-	if n := r.takePage(kv.ScanBytesMax); n != 2<<20 {
+	if n := r.takePage(nil, kv.ScanBytesMax); n != 2<<20 {
 		t.Fatalf("the first has %d bytes", n)
 	}
 	last := int64(2 << 20)
 	for page := range 100 {
-		n := r.takePage(kv.ScanBytesMax)
+		n := r.takePage(nil, kv.ScanBytesMax)
 		if n > last || n < pageBytesLeast {
 			t.Fatalf("page %d has %d bytes after one of %d", page, n, last)
 		}
@@ -27,7 +27,7 @@ func TestPagesShareWhatIsFree(t *testing.T) {
 	if last != pageBytesLeast || r.answers > 16<<20 {
 		t.Errorf("the last has %d bytes, of %d in all", last, r.answers)
 	}
-	if n := r.takePage(1000); n != 1000 {
+	if n := r.takePage(nil, 1000); n != 1000 {
 		t.Errorf("a small one: %d", n)
 	}
 	if err := r.settlePage(0, 100); err != nil || r.answers != 100 || g.answers.n.Load() != 100 {

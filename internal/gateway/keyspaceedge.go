@@ -79,7 +79,7 @@ func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.Rea
 	if req.Scan != nil || req.Count != nil {
 		w.cost = admission.CostScan
 	}
-	ctx, err := r.queue(r.ctx, w)
+	call, err := r.queue(r.ctx, w)
 	if err != nil {
 		return nil, kv.Served{}, err
 	}
@@ -89,12 +89,19 @@ func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.Rea
 		sizes = &r.g.large
 	}
 	keys := single || req.Scan != nil && !req.Scan.KeysOnly
+	if keys && held == 0 && sizes.size(spans[0].Start) > 0 {
+		if err := awaitShard(r, prefix); err != nil {
+			return nil, kv.Served{}, err
+		}
+	}
 	if keys {
 		if err := r.holdRange(held+sizes.size(spans[0].Start), single); err != nil {
 			return nil, kv.Served{}, err
 		}
 	}
-	resp, served, err := r.g.ReadUnchecked(ctx, prefix, &kvpb.ReadRequest{Gets: req.Gets, Scan: req.Scan, Count: req.Count, Leases: leases}, opts)
+	call.Bytes = r.held.bytes()
+	resp, served, err := r.g.ReadUnchecked(call, prefix, &kvpb.ReadRequest{Gets: req.Gets, Scan: req.Scan, Count: req.Count, Leases: leases}, opts)
+	call.End()
 	if err != nil {
 		return nil, served, err
 	}

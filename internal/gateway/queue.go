@@ -61,11 +61,11 @@ func (r *Request) senderOf(w work) admission.Sender {
 	return s
 }
 
-// queue waits for the request's turn, unless it has had it. It returns the context for the data plane,
-// which names the sender to the node that does the work.
-func (r *Request) queue(ctx context.Context, w work) (context.Context, error) {
+// queue waits for the request's turn, unless it has had it. It returns the context for the data plane;
+// see newCall.
+func (r *Request) queue(ctx context.Context, w work) (*admission.Call, error) {
 	if r.g.opts.Queue == nil {
-		return ctx, nil
+		return &admission.Call{Context: ctx, Origin: admission.FromNode}, nil
 	}
 	sender := r.senderOf(w)
 	if !r.admitted && !r.info.HasTurn {
@@ -80,7 +80,7 @@ func (r *Request) queue(ctx context.Context, w work) (context.Context, error) {
 			return nil, r.ticket.Drop()
 		}
 	}
-	return admission.WithSender(ctx, sender), nil
+	return newCall(ctx, r, sender), nil
 }
 
 func (r *Request) awaitTicket(ctx context.Context, req admission.Request) (err error) {
@@ -135,7 +135,11 @@ func (r *Request) queueBody(b Body) (err error) {
 		return nil
 	}
 	w := work{key: r.key, cost: admission.Cost(1, size)}
-	r.untimed(func() { err = r.awaitTicket(r.ctx, admission.Request{Sender: r.senderOf(w), Cost: w.cost}) })
+	r.untimed(func() {
+		if err = awaitShard(r, r.key); err == nil {
+			err = r.awaitTicket(r.ctx, admission.Request{Sender: r.senderOf(w), Cost: w.cost})
+		}
+	})
 	return err
 }
 

@@ -25,9 +25,10 @@ func (r *Request) get(ctx context.Context, key []byte, opts kv.ReadOptions) (kv.
 		return kv.Reading{}, err
 	}
 	var reading kv.Reading
-	ctx, err := r.queue(ctx, work{key: key, cost: admission.Cost(1, known)})
+	call, err := r.queue(ctx, work{key: key, cost: admission.Cost(1, known)})
 	if err == nil {
-		reading, err = r.g.opts.Data.Get(ctx, key, opts)
+		reading, err = r.g.opts.Data.Get(call, key, opts)
+		call.End()
 	}
 	if err != nil {
 		r.settlePace(known, 0)
@@ -50,7 +51,7 @@ func (r *Request) Read(key []byte, read Read) (kv.Reading, error) {
 	if known := r.g.large.size(key); known > 0 {
 		r.Allow(transferTimeout)
 		if !read.NoValue && read.Wait == 0 && !read.Seen.Exists && r.mayRead(kv.KeySpan(key)) == nil {
-			if err := r.awaitResponse(known); err != nil { // before it is read
+			if err := r.awaitResponse(key, known); err != nil { // before it is read
 				return kv.Reading{}, err
 			}
 		}
@@ -81,7 +82,7 @@ func (r *Request) holdValue(key []byte, opts kv.ReadOptions, reading kv.Reading)
 			return reading, nil
 		}
 		r.Allow(transferTimeout)
-		if err := r.awaitResponse(size); err != nil {
+		if err := r.awaitResponse(key, size); err != nil {
 			return kv.Reading{}, err
 		}
 		if reading, err = r.Get(key, opts); err != nil {
@@ -108,7 +109,7 @@ func (r *Request) MultiGet(keys [][]byte, opts kv.ReadOptions) ([]kv.Reading, er
 	if len(keys) > 0 {
 		w.key = keys[0]
 	}
-	ctx, err := r.queue(r.ctx, w)
+	call, err := r.queue(r.ctx, w)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +120,9 @@ func (r *Request) MultiGet(keys [][]byte, opts kv.ReadOptions) ([]kv.Reading, er
 	if err := r.HoldAnswer(min(known, r.g.opts.Limits.AnswerBytesPerClient/2)); err != nil {
 		return nil, err
 	}
-	readings, err := r.g.opts.Data.MultiGet(ctx, keys, opts)
+	call.Bytes = r.held.bytes()
+	readings, err := r.g.opts.Data.MultiGet(call, keys, opts)
+	call.End()
 	if err != nil {
 		return nil, err
 	}
@@ -148,9 +151,10 @@ func (r *Request) Cut(spans ...kv.Span) (kv.Version, error) {
 	if len(spans) > 0 {
 		w.key = spans[0].Start
 	}
-	ctx, err := r.queue(r.ctx, w)
+	call, err := r.queue(r.ctx, w)
 	if err != nil {
 		return 0, err
 	}
-	return r.g.opts.Data.Cut(ctx, spans...)
+	defer call.End()
+	return r.g.opts.Data.Cut(call, spans...)
 }

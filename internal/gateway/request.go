@@ -17,6 +17,7 @@ type Info struct {
 	Changes bool        // it does not only read; with NeedAdmin, it is audited
 	Patient bool        // wait for a place instead of being refused
 	HasTurn bool        // the edge has called AwaitTurn, or the request needs none
+	Turn    *Turn       // from AwaitTurn, if the request keeps it until it ends; may be nil
 	Place   *Place      // of its connection; nil = it has none, and only the node's limits apply
 	Early   *EarlyTurn  // may be nil
 	Started time.Time   // when it arrived

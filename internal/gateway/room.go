@@ -77,19 +77,27 @@ func (r *Request) responseRoom() room {
 }
 
 // awaitResponse counts n bytes in place of the responses that the request holds, and waits for room for
-// them until its deadline. The caller holds no data meanwhile, and reads it afterwards.
-func (r *Request) awaitResponse(n int64) error {
-	r.DropAnswer()
-	if in := r.responseRoom(); in.queued() || !in.take(n) {
-		r.leaveQueue(false)
-		r.g.queued.Add(1)
-		defer r.g.queued.Add(-1)
-		if !in.await(r.ctx, n, &r.g.outboxes) {
-			return errResponsesHeld()
+// them until its deadline. The caller holds no data meanwhile, and reads it afterwards, from key if that is known.
+func (r *Request) awaitResponse(key []byte, n int64) error {
+	for {
+		r.DropAnswer()
+		if err := awaitShard(r, key); err != nil {
+			return err
+		}
+		if in := r.responseRoom(); in.queued() || !in.take(n) {
+			r.leaveQueue(false)
+			r.g.queued.Add(1)
+			ok := in.await(r.ctx, n, &r.g.outboxes)
+			r.g.queued.Add(-1)
+			if !ok {
+				return errResponsesHeld()
+			}
+		}
+		r.answers = n
+		if !r.g.shardHeavy(key) {
+			return nil
 		}
 	}
-	r.answers = n
-	return nil
 }
 
 // resize makes the request hold n bytes of responses if that needs no wait, and reports whether it does.

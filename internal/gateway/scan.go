@@ -29,7 +29,7 @@ func (r *Request) Scan(req kv.ScanRequest, limit int64) (kv.Page, error) {
 	}
 	held, used := r.answers, int64(0)
 	defer func() { r.settlePace(allowed, used) }()
-	req.LimitBytes = int(r.takePage(allowed))
+	req.LimitBytes = int(r.takePage(firstKey(req), allowed))
 	// A large first item exceeds the limit. If that has happened before, it needs room before it is read.
 	if known := r.g.largePages.size(req.Start); known > r.answers-held && r.mayRead(kv.Span{Start: req.Start, End: req.End}) == nil {
 		if err := r.settlePage(held, known); err != nil {
@@ -60,6 +60,9 @@ func (r *Request) StreamPage(req kv.ScanRequest, first bool) (kv.Page, error) {
 	if r.g.Draining() {
 		return kv.Page{}, &kv.Error{Code: kv.CodeDraining, Detail: "the node is going out of service; go on at another"}
 	}
+	if first && r.stream.halfFull() && r.g.opts.Queue.Unavailable(r.g.shardOf(firstKey(req))) {
+		return kv.Page{}, refuse(kv.CodeOverloaded, "too many streams wait for an unavailable shard; see 'quorate problems'")
+	}
 	if r.DropAnswer(); !first {
 		r.Renew()
 	}
@@ -72,7 +75,7 @@ func (r *Request) StreamPage(req kv.ScanRequest, first bool) (kv.Page, error) {
 	defer func() { r.settlePace(allowed, used) }()
 	for size := max(allowed, r.g.largePages.size(req.Start)); ; size = used {
 		// A large item can make a page larger than was asked for.
-		if err := r.awaitResponse(size); err != nil {
+		if err := r.awaitResponse(firstKey(req), size); err != nil {
 			return kv.Page{}, err
 		}
 		page, err := r.scan(req, !first)
@@ -99,18 +102,30 @@ func (r *Request) scan(req kv.ScanRequest, late bool) (kv.Page, error) {
 	if !r.g.Open() && len(req.End) > 0 && bytes.Compare(req.Start, req.End) >= 0 {
 		return kv.Page{}, nil // allowed, as it has no keys
 	}
-	ctx, err := r.queue(r.ctx, work{key: req.Start, cost: admission.CostScan})
+	call, err := r.queue(r.ctx, work{key: req.Start, cost: admission.CostScan})
 	if err != nil {
 		return kv.Page{}, err
 	}
-	return r.g.opts.Data.Scan(ctx, req)
+	defer call.End()
+	return r.g.opts.Data.Scan(call, req)
+}
+
+// firstKey returns the least key that a scan may read.
+func firstKey(req kv.ScanRequest) []byte {
+	if len(req.Start) == 0 {
+		return []byte{0}
+	}
+	return req.Start
 }
 
 // takePage returns how many bytes a page may have, at most want, and counts them.
-func (r *Request) takePage(want int64) int64 {
+func (r *Request) takePage(key []byte, want int64) int64 {
 	free := r.g.answers.free()
 	if c := r.client; c != nil {
 		free = min(free, c.answers.free())
+	}
+	if q := r.g.opts.Queue; q.HoldsBytes() {
+		free = min(free, q.BytesFree(r.g.shardOf(key)))
 	}
 	n := min(want, free/pageShare)
 	if n < pageBytesLeast || !r.resize(r.answers+n) {

@@ -51,6 +51,12 @@ func (s slot) enter() bool {
 	return true
 }
 
+// halfFull reports whether more than half of one of the budgets is taken.
+func (s slot) halfFull() bool {
+	over := func(b *budget) bool { return b != nil && b.n.Load() > b.max/2 }
+	return over(s.node) || over(s.own)
+}
+
 // force takes the place even if a budget is full.
 func (s slot) force() {
 	s.node.n.Add(1)

@@ -37,8 +37,8 @@ func (r *Request) startTimeline() {
 	}
 }
 
-// About names the request's key before the request is admitted, for the slow log. The key must not change
-// before End.
+// About names the request's key before the request is admitted or its body is read: for the slow log, and so that
+// an upload waits with those for the same shard. The key must not change before End.
 func (r *Request) About(key []byte) { r.key = key }
 
 // reach notes that the request has been read, and goes on to a key.

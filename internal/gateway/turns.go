@@ -3,6 +3,8 @@ package gateway
 import (
 	"context"
 	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/admission"
@@ -20,11 +22,30 @@ const (
 	sessionsMax          = 4 * SessionsPerClientMax
 )
 
-// turns bounds the requests that have left the line. They may fill half of the places for requests, so that
-// edges without a line still find room.
-type turns chan struct{}
+// turns bounds the requests for one keyspace that have left the line. A keyspace is one shard, so its requests
+// hold up no others while it is unavailable.
+type turns struct {
+	taken   chan struct{}
+	waiting budget
+	parked  atomic.Int32 // requests that have a turn, and wait for the shard
+}
 
-func newTurns(places int) turns { return make(turns, max(1, places/2)) }
+func (t *turns) full() bool { return t != nil && len(t.taken) == cap(t.taken) }
+
+// keyspaceTurns holds the turns of a node or a client, for each keyspace that has a port.
+type keyspaceTurns struct {
+	places  int // for requests in flight. A keyspace gets half, so that edges without a line still find room
+	waiting int64
+	byName  sync.Map
+}
+
+func (k *keyspaceTurns) of(keyspace string) *turns {
+	t, ok := k.byName.Load(keyspace)
+	if !ok {
+		t, _ = k.byName.LoadOrStore(keyspace, &turns{taken: make(chan struct{}, max(1, k.places/2)), waiting: budget{max: k.waiting}})
+	}
+	return t.(*turns)
+}
 
 // lineOf returns a place among the requests that wait.
 func (g *Gateway) lineOf(p *Place) slot {
@@ -38,7 +59,7 @@ func errLineFull() error { return refuse(kv.CodeOverloaded, "too many requests w
 
 // Turn lets an edge read and serve one request. The zero Turn is none.
 type Turn struct {
-	node, own turns
+	node, own *turns
 	ticket    admission.Ticket
 }
 
@@ -52,21 +73,39 @@ type Caller struct {
 // AwaitTurn waits until an edge may read the next request of a connection. The edge must call End, and
 // says HasTurn in the request's Info. ctx ends when the client has left.
 func (g *Gateway) AwaitTurn(ctx context.Context, c Caller) (t Turn, err error) {
-	t.ticket, err = g.awaitTicket(ctx, c, admission.Request{Sender: admission.Sender{Patient: true}, Cost: 1})
-	if p := c.Place; p != nil && err == nil {
-		if err = g.awaitIn(ctx, p, p.client.turns); err == nil {
-			t.own = p.client.turns
-		}
+	req := admission.Request{Sender: admission.Sender{Patient: true}, Cost: 1}
+	node := g.turns.of(c.Keyspace)
+	t.ticket, err = g.awaitTicket(ctx, c, req)
+	var own *turns
+	if c.Place != nil {
+		own = c.Place.client.turns.of(c.Keyspace)
+	}
+	// The queue is fair, and so it comes first. But a request must not keep its ticket behind others that wait
+	// for their shard.
+	behindParked := node.parked.Load() > 0 && (node.full() || own.full())
+	if behindParked {
+		t.ticket.Leave(false)
+	}
+	if own != nil && err == nil {
+		t.own, err = g.awaitIn(ctx, own, node)
 	}
 	if err == nil {
-		err = g.awaitIn(ctx, c.Place, g.turns)
+		t.node, err = g.awaitIn(ctx, node, node)
+	}
+	if behindParked && err == nil {
+		t.ticket, err = g.awaitTicket(ctx, c, req)
 	}
 	if err != nil {
 		t.End(false)
-		return t, err
 	}
-	t.node = g.turns
-	return t, nil
+	return t, err
+}
+
+// noteParked counts a request that begins or ceases to wait for its shard. t may be nil.
+func (t *Turn) noteParked(n int32) {
+	if t != nil && t.node != nil {
+		t.node.parked.Add(n)
+	}
 }
 
 // Reweigh lets a request that has been read wait again, if it costs more than a small one.
@@ -105,33 +144,39 @@ func (g *Gateway) tokenName(text string) string {
 	return ""
 }
 
-func (g *Gateway) awaitIn(ctx context.Context, p *Place, t turns) error {
+// awaitIn takes one of the turns t, and returns t. Meanwhile it counts in their line, and in that of node.
+func (g *Gateway) awaitIn(ctx context.Context, t, node *turns) (*turns, error) {
 	select {
-	case t <- struct{}{}:
-		return nil
+	case t.taken <- struct{}{}:
+		return t, nil
 	default:
 	}
-	line := g.lineOf(p)
+	line := slot{node: &node.waiting}
+	if t != node {
+		line.own = &t.waiting
+	}
 	if !line.enter() {
-		return errLineFull()
+		return nil, errLineFull()
 	}
 	defer line.leave()
+	g.queued.Add(1)
+	defer g.queued.Add(-1)
 	ctx, cancel := context.WithTimeout(ctx, kv.RequestTimeoutMax)
 	defer cancel()
 	select {
-	case t <- struct{}{}:
-		return nil
+	case t.taken <- struct{}{}:
+		return t, nil
 	case <-ctx.Done():
-		return refuse(kv.CodeOverloaded, "the request has waited too long for its turn")
+		return nil, refuse(kv.CodeOverloaded, "the request has waited too long for its turn")
 	}
 }
 
 // End lets the next request go on; served says that this one has succeeded. It may be called again.
 func (t *Turn) End(served bool) {
 	t.ticket.Leave(served)
-	for _, held := range [...]turns{t.node, t.own} {
+	for _, held := range [...]*turns{t.node, t.own} {
 		if held != nil {
-			<-held
+			<-held.taken
 		}
 	}
 	*t = Turn{}

@@ -30,7 +30,7 @@ func (r *Request) Watch(req kv.WatchRequest) iter.Seq2[kv.Changes, error] {
 			}
 			// A watch holds no changes while it waits for room. It reads them again.
 			r.Renew()
-			if err := r.awaitResponse(lacks); err != nil {
+			if err := r.awaitResponse(nil, lacks); err != nil {
 				yield(kv.Changes{}, err)
 				return
 			}

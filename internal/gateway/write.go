@@ -78,14 +78,15 @@ func (r *Request) txn(txn *kvpb.Txn, w *Write, id *kvpb.RequestID) (written kv.W
 	if err := r.mayRun(txn); err != nil {
 		return written, err
 	}
-	ctx, err := r.queue(r.ctx, workOf(txn))
+	call, err := r.queue(r.ctx, workOf(txn))
 	if err != nil {
 		return written, err
 	}
 	if w.Wait > 0 {
 		written, err = r.txnLater(txn, w, id)
 	} else {
-		written, err = r.g.opts.Data.Txn(ctx, txn, id)
+		written, err = r.g.opts.Data.Txn(call, txn, id)
+		call.End()
 	}
 	if err == nil && len(w.Fences) > 0 {
 		err = passFences(w.Fences, written)
@@ -96,7 +97,9 @@ func (r *Request) txn(txn *kvpb.Txn, w *Write, id *kvpb.RequestID) (written kv.W
 // txnLater applies a transaction that waits for a key to be removed. A token that was revoked ends the
 // wait, as does Drain.
 func (r *Request) txnLater(txn *kvpb.Txn, w *Write, id *kvpb.RequestID) (kv.Written, error) {
-	ctx, cancel := context.WithTimeout(admission.WithSender(r.life, r.senderOf(workOf(txn))), w.Wait+r.timeout)
+	call := newCall(r.life, r, r.senderOf(workOf(txn)))
+	defer call.End()
+	ctx, cancel := context.WithTimeout(call, w.Wait+r.timeout)
 	defer cancel()
 	r.leaveQueue(false)
 	return r.g.opts.Data.TxnWait(ctx, txn, id, w.Waited, w.Wait, func() error {
@@ -130,14 +133,15 @@ func (r *Request) Batch(txns []*kvpb.Txn, w Write) ([]kv.BatchResult, error) {
 	if err := r.mayRun(txns...); err != nil {
 		return nil, err
 	}
-	ctx, err := r.queue(r.ctx, workOf(txns...))
+	call, err := r.queue(r.ctx, workOf(txns...))
 	if err != nil {
 		return nil, err
 	}
 	if w.fenced() {
 		return r.applyFenced(txns, w), nil
 	}
-	return r.g.opts.Data.Batch(ctx, txns, r.id(&w)), nil
+	defer call.End()
+	return r.g.opts.Data.Batch(call, txns, r.id(&w)), nil
 }
 
 // DeleteRange deletes a range, and returns how many keys it had, also with an error. It is not atomic.
@@ -146,12 +150,13 @@ func (r *Request) DeleteRange(span kv.Span, w Write) (int, error) {
 	if err := r.may(access.Op{Act: access.Write, Ranged: true, Key: span.Start, End: span.End}); err != nil {
 		return 0, err
 	}
-	ctx, err := r.queue(r.ctx, work{key: span.Start, cost: admission.CostScan})
+	call, err := r.queue(r.ctx, work{key: span.Start, cost: admission.CostScan})
 	if err != nil {
 		return 0, err
 	}
 	if w.fenced() {
 		return r.deleteFenced(span.Bounded(), &w)
 	}
-	return r.g.opts.Data.DeleteRange(ctx, span.Start, span.End, r.id(&w))
+	defer call.End()
+	return r.g.opts.Data.DeleteRange(call, span.Start, span.End, r.id(&w))
 }

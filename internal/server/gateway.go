@@ -5,6 +5,8 @@ import (
 	"runtime/debug"
 
 	"github.com/quorate-db/quorate/internal/gateway"
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/metrics"
 )
 
@@ -39,4 +41,9 @@ func (n *Node) keyspaceOf(key []byte) string {
 		return rule.Name
 	}
 	return ""
+}
+
+// describeShard returns the descriptor of a shard, nil if it is not known.
+func (n *Node) describeShard(id kv.ShardID) *kvpb.ShardDescriptor {
+	return n.machine.State().Shard(id).GetCurrent()
 }

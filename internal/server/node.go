@@ -165,6 +165,7 @@ func (n *Node) open(ctx context.Context) error {
 		Queue:   n.queue,
 
 		RoundTrip: n.relay().RoundTrip,
+		Describe:  n.describeShard,
 		History:   n.history,
 		Expirer:   n.shards.Expirer(local, n.Level),
 	})

@@ -1,0 +1,82 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/kv"
+)
+
+// newCall returns the context for one call of the data plane. Through it, a request that waits for a shard leaves
+// its shares of the node's budgets to others. The caller must call End before it uses the request again.
+func newCall(ctx context.Context, r *Request, sender admission.Sender) *admission.Call {
+	c := &admission.Call{
+		Context: ctx, Queue: r.g.opts.Queue, Sender: sender, Ticket: &r.ticket,
+		Memory: (*memoryOf)(r), Bytes: r.held.bytes(), Paced: r.pacedByShard,
+	}
+	if r.slot.node == &r.g.data { // the other budgets are meant for requests that wait
+		c.Place = (*placeOf)(r)
+	}
+	if r.info.Turn != nil {
+		c.Ticket = &r.info.Turn.ticket
+	}
+	return c
+}
+
+// placeOf is the admission.Holder of a request's place among those in flight.
+type placeOf Request
+
+func (r *placeOf) Park() {
+	s := r.slot // a copy, because leave clears it
+	s.leave()
+}
+
+func (r *placeOf) Resume() { r.slot.force() }
+
+// memoryOf is the admission.Holder of a request's body and of the room for its response. They move to a budget of
+// their own if they fit, so that the node's memory stays bounded.
+type memoryOf Request
+
+func (r *memoryOf) Park() {
+	r.info.Turn.noteParked(1)
+	r.bytesParked = r.g.parked.take(r.bodies + r.answers)
+	if r.bytesParked {
+		(*Request)(r).bodyBudgets().release(r.bodies)
+		r.room.release(r.answers)
+	}
+}
+
+func (r *memoryOf) Resume() {
+	r.info.Turn.noteParked(-1)
+	if r.bytesParked {
+		room{bytePair: (*Request)(r).bodyBudgets()}.force(r.bodies)
+		r.room.force(r.answers)
+		r.g.parked.release(r.bodies + r.answers)
+	}
+}
+
+// shardHeavy reports whether the requests that wait for the shard of a key hold all the memory that they may.
+func (g *Gateway) shardHeavy(key []byte) bool {
+	return g.opts.Queue.HoldsBytes() && g.opts.Queue.BytesFree(g.shardOf(key)) == 0
+}
+
+// awaitShard holds a request back while shardHeavy, before it takes memory for a key. It would otherwise stand
+// in the node's line for memory, ahead of requests for other shards.
+func awaitShard(r *Request, key []byte) error {
+	r.pacedByShard = len(key) > 0
+	if !r.g.shardHeavy(key) {
+		return nil
+	}
+	r.leaveQueue(false)
+	if r.info.Turn != nil {
+		r.info.Turn.ticket.Leave(false)
+	}
+	return r.whileWaiting(func() error {
+		return Patiently(r.ctx, func() error {
+			if r.g.shardHeavy(key) {
+				return refuse(kv.CodeOverloaded, "too many large requests wait for the same shard; see 'quorate problems'")
+			}
+			return nil
+		})
+	})
+}
