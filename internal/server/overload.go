@@ -14,6 +14,9 @@ var lacks = map[admission.Lack]struct{ what, remedy string }{
 	admission.LackPeers: {"the nodes that it forwards requests to have no room", "see what those nodes lack"},
 }
 
+// Queue returns the node's admission queue.
+func (n *Node) Queue() *admission.Queue { return n.queue }
+
 // overloadProblems returns the problem of a node that has more requests than it can serve, if it has.
 func overloadProblems(node kv.NodeID, name string, o *admission.Overload) []kv.Problem {
 	if o == nil {

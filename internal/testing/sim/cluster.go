@@ -28,6 +28,7 @@ type Cluster struct {
 	log    schedule
 	sent   requests
 	late   lateness
+	still  standstill
 	losing sync.Mutex // tried by faults that lose what was synced: one at a time
 	ids    sync.Map   // every kv.NodeID that a machine has had → its name
 }
@@ -38,6 +39,7 @@ func NewCluster(config Config) *Cluster {
 	c.net = simnet.New(c.config.Seed)
 	c.net.SetAll(c.calm())
 	c.net.SetZonesApart(c.config.Apart)
+	c.net.SetBandwidth(c.config.Bandwidth)
 	c.watch.init()
 	for i := range c.config.Nodes + c.config.Spares {
 		n := newNode(c, i)

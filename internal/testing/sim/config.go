@@ -37,6 +37,13 @@ type Config struct {
 	// Sick adds bad blocks, disks that are put back to a copy, and clocks that jump.
 	Sick bool
 
+	// Bandwidth is that of each link, in bytes per second; 0 = no limit.
+	Bandwidth int
+	// SteadyBytes is the size of the steady writer's values, in a run with a liveness phase.
+	SteadyBytes int
+	// Shipped gives the nodes the timeouts and the log sizes of a release. LogKept is then ignored.
+	Shipped bool
+
 	// SyncLag bounds how long a sync takes; 8 ms. Negative: no time.
 	SyncLag time.Duration
 	// LogKept is how many entries a snapshot leaves in a shard's log; 48, so that replicas that

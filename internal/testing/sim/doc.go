@@ -43,6 +43,8 @@
 //	C13 The changes that a watch returns make of a copy of its range exactly what the range was, at
 //	    every mark, also if the client reconnects to other nodes.
 //	C14 When all faults have ended, every node becomes ready and reports no problem.
+//	C15 When only a bare majority of the machines is healed, each shard with a majority among them
+//	    commits in bounded time (liveness.go).
 //
 // Scenarios with a keyspace also check K1 to K6 of docs/internals/keyspaces.md.
 package sim

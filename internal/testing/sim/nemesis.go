@@ -38,11 +38,14 @@ func nemeses(c *Cluster) []*nemesis {
 	if c.config.Sick {
 		add(c.config.FaultEvery, sickFaults)
 	}
+	add(2*c.config.FaultEvery, loadFaults)
 	return out
 }
 
 func (n *nemesis) run(stop <-chan struct{}) {
 	n.stop = stop
+	n.c.still.acting.Add(1)
+	defer n.c.still.acting.Add(-1)
 	total := 0
 	for _, f := range n.faults {
 		total += f.weight
@@ -65,10 +68,16 @@ func (n *nemesis) about(mean time.Duration) time.Duration {
 
 // pause waits. It returns false if the nemesis must stop. A fault in progress is still undone.
 func (n *nemesis) pause(d time.Duration) bool {
+	n.c.still.acting.Add(-1)
+	defer n.c.still.acting.Add(1)
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
+		if end := n.c.still.until.Load(); end != nil {
+			<-*end
+			return false
+		}
 		return true
 	case <-n.stop:
 		return false

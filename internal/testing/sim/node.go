@@ -120,11 +120,13 @@ func (n *Node) Start() error {
 	if none {
 		return nil
 	}
-	run, err := server.Open(context.Background(), n.config(), server.World{
+	config := n.config()
+	world := server.World{
 		FS:             d.fs(n.reads),
 		BeforeLogWrite: d.logWrite,
 		ReadPause:      func(time.Duration) {}, // see syncLag
 		Mesh:           n.mesh,
+		Delay:          n.delay,
 		Now:            func() time.Time { return time.Now().Add(time.Duration(n.skew.Load() + n.jump.Load())) },
 		Monotonic:      func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
 		Steady:         time.Now, // a wall clock that is set does not make intervals longer
@@ -133,18 +135,28 @@ func (n *Node) Start() error {
 		Hooks:          server.Hooks{Raft: n.c.watch.hooks(n.c), Placement: placement.Hooks{OnStep: n.c.watch.step}},
 
 		LogSegmentBytes: 64 << 10, // so that every run retires and reuses segments
-	})
+	}
+	if n.c.config.Shipped {
+		config.Timing = server.Config{}.Defaulted().Timing
+		world.Timing = raftnode.Timing{}
+	}
+	run, err := server.Open(context.Background(), config, world)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", n.name, err)
 	}
 	d.lag.on.Store(true)
 	n.mu.Lock()
 	n.id, n.run, n.quit = run.Identity().Node(), run, quit
-	n.gate = gateway.New(gateway.Options{Data: run.Router(), SlowLog: run.SlowLog()})
+	n.gate = gateway.New(gateway.Options{Data: run.Router(), Queue: run.Queue(), SlowLog: run.SlowLog()})
 	n.c.ids.Store(n.id, n.nameLocked())
 	n.mu.Unlock()
 	n.supervisors.Go(func() { n.supervise(run, quit) })
 	return nil
+}
+
+// delay returns how long messages to a node wait for a processor, there or here.
+func (n *Node) delay(to kv.NodeID) time.Duration {
+	return max(n.c.net.Late(to), n.c.net.Late(n.ID()))
 }
 
 // nameLocked returns the node's name. A node whose disk was replaced is another node on the same

@@ -66,7 +66,10 @@ func run(config Config, events func(*Cluster, *history)) *Result {
 
 // load runs clients and nemeses until there were enough requests, or a violation. All nemeses stop
 // together: one that stops no longer keeps the others from causing a second loss.
-func (c *Cluster) load(h *history, more ...*nemesis) {
+func (c *Cluster) load(h *history, more ...*nemesis) { c.loadUntil(nil, h, more...) }
+
+// loadUntil is load that also ends when over is closed.
+func (c *Cluster) loadUntil(over <-chan struct{}, h *history, more ...*nemesis) {
 	stop := make(chan struct{})
 	var clients, others sync.WaitGroup
 	for i := range c.config.Clients {
@@ -85,6 +88,7 @@ func (c *Cluster) load(h *history, more ...*nemesis) {
 	go func() { clients.Wait(); close(done) }()
 	select {
 	case <-done:
+	case <-over:
 	case <-time.After(stuckAfter):
 		c.watch.violation("C7: %d of %d operations after %s", h.asked(), c.config.Ops, stuckAfter)
 	}

@@ -36,6 +36,7 @@ const (
 type Counters struct {
 	Requests   int64 // requests that entered a link
 	Answers    int64 // answers that entered a link
+	Bytes      int64 // of both, unless they were lost at once
 	Delivered  int64 // handed to a handler or to done, duplicates included
 	Dropped    int64 // requests and answers lost by Link.Drop
 	Answerless int64 // of these, answers

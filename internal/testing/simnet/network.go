@@ -26,6 +26,9 @@ type Network struct {
 	stalled   map[linkKey]bool
 	zones     map[kv.NodeID]string
 	apart     time.Duration // the round trip between zones
+	bandwidth int           // of each link, in bytes per second; 0 = no limit
+	busyUntil map[linkKey]time.Time
+	late      map[kv.NodeID]time.Duration
 	counts    Counters
 	seq       uint64 // of the last message
 	filter    Filter // nil: everything passes
@@ -42,6 +45,8 @@ func New(seed uint64) *Network {
 		zones:     make(map[kv.NodeID]string),
 		paused:    make(map[kv.NodeID]bool),
 		stalled:   make(map[linkKey]bool),
+		busyUntil: make(map[linkKey]time.Time),
+		late:      make(map[kv.NodeID]time.Duration),
 	}
 }
 
@@ -108,6 +113,8 @@ type lane struct {
 	node  *Node
 	queue messageHeap
 	wake  chan struct{} // holds one token: look again
+
+	lastDue time.Time // of the newest message, if links have a bandwidth
 }
 
 func (l *lane) signal() {
@@ -162,16 +169,17 @@ func bearsCopies(m peer.Method) bool {
 }
 
 func (n *Network) pushLocked(l *lane, m message, link Link) {
-	delay := n.delayLocked(link)
+	delay := n.delayLocked(link) + n.delayLocked(Link{DelayMax: n.late[m.from.id] + n.late[m.to.id]})
 	if n.zones[m.from.id] != n.zones[m.to.id] {
 		delay += n.apart / 2
 	}
 	if delay > 0 {
 		n.counts.Delayed++
 	}
+	n.counts.Bytes += int64(len(m.payload))
 	n.seq++
 	m.seq = n.seq
-	m.due = time.Now().Add(delay)
+	m.due = n.arrivalLocked(l, &m, delay)
 	heap.Push(&l.queue, m)
 }
 

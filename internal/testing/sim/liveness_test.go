@@ -1,0 +1,40 @@
+package sim
+
+import (
+	"testing"
+	"time"
+)
+
+// TestLiveness ends campaigns with a liveness phase. The nodes have the settings of a release.
+func TestLiveness(t *testing.T) {
+	seeds := 12
+	if testing.Short() {
+		seeds = 1
+	}
+	simulate(t, envInt(t, "QUORATE_SIM_LIVENESS", seeds), func(t trial) {
+		result := t.inBubble(livenessConfig(t.seed), runLiveness)
+		t.Log(result.summary())
+		t.report(result, result.Check())
+	})
+}
+
+// livenessConfig returns the configuration of a seed. The divisors are coprime, so all combinations occur.
+func livenessConfig(seed uint64) Config {
+	config := Config{
+		Seed: seed, Shards: 2, Groups: 2, Clients: 4, SyncLag: time.Millisecond, FaultEvery: 4 * time.Second,
+		Shipped: true, Bandwidth: 100e6 / 8, SteadyBytes: 100,
+	}
+	if seed%3 > 0 { // every second machine is distant
+		config.Zones, config.Apart = 2, []time.Duration{1: 100 * time.Millisecond, 2: 400 * time.Millisecond}[seed%3]
+	}
+	if seed%4 == 0 { // the last failure is the only one
+		config.FaultEvery = -1
+	}
+	if seed%5 == 0 {
+		config.Bandwidth, config.SteadyBytes = 5e6/8, 1e6
+	}
+	if seed%7 == 0 {
+		config.Nodes, config.Shards = 5, 4
+	}
+	return config
+}
