@@ -108,6 +108,7 @@ func (c *testCluster) up(id kv.NodeID) {
 		Now: func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
 	}
 	opts.Scale.MaySleep = func() bool { return true }
+	opts.Scale.Resume.Streams = func() bool { return true }
 	if os.Getenv("RAFTNODE_TEST_LOG") != "" {
 		opts.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}

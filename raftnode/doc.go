@@ -36,6 +36,7 @@
 //	sleep.go                      heartbeats of idle shards (R19)
 //	lateness.go                   timeouts on a node without CPU time
 //	internal/adapter              run the library; send and batch its requests
+//	internal/flow                 send as fast as a link carries
 //	internal/wire                 encoding
 //
 // Logs and snapshots:
@@ -56,6 +57,7 @@
 //	elections.go                  bound the elections that run at once (R20)
 //	stall.go, slowdisk.go, sideline.go
 //	                              disks that hang or are slow (R13)
+//	watchdog.go                   leaders that commit nothing (R13)
 //	room.go                       full disks
 //	marks.go, cutlog.go, logcheck.go
 //	                              logs that lost entries or are damaged (R16)
@@ -104,7 +106,8 @@
 //	R13 A leader whose disk hangs is mute until the write returns, so that the others elect a new
 //	    leader (hashicorp/raft #503, #614, #666). One whose disk is far slower than its followers'
 //	    asks one of them to stand. Both refuse requests from then on, before Raft has noticed. A
-//	    read error of the log counts as a disk that hangs, for up to a minute.
+//	    read error of the log counts as a disk that hangs, for up to a minute. A leader that has
+//	    work and applies nothing, for any other reason, also asks another voter to stand.
 //	R14 Votes depend on terms and logs alone, not on whether the receiver knows the candidate as a
 //	    voter: the receiver's configuration may be the older one. The exception is an election
 //	    while a leader is in office.

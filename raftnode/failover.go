@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/wire"
 )
 
 const (
@@ -21,17 +23,42 @@ const (
 // unreachable is called by the mesh when a node's process is gone. A follower of a leader on
 // that node does not wait for its timeout. If the node is back already, or was never gone, the
 // only cost is a short election: votes depend on the log alone.
-func (h *Host) unreachable(node kv.NodeID) { h.replaceLeadersOn(node, 0) }
+func (h *Host) unreachable(node kv.NodeID) { h.replaceLeadersOn(node, false) }
 
 // silent is called when no node reaches a node any more. The library takes up to three times
 // Timing.Heartbeat to notice, and elects a leader only when a majority has noticed.
-func (h *Host) silent(node kv.NodeID) {
-	h.replaceLeadersOn(node, h.opts.Timing.Heartbeat+h.lateness(node))
+func (h *Host) silent(node kv.NodeID) { h.replaceLeadersOn(node, true) }
+
+// leaderTimeout returns the known leader, if any, and the time left until the replica has heard from none for too long.
+func leaderTimeout(r *Replica, inst *adapter.Instance) (kv.ServerID, time.Duration) {
+	leader, _ := inst.Leader()
+	heard, _ := inst.LastContact()
+	switch {
+	case leader == r.id:
+		heard = time.Now()
+	case r.readyTerm.Load() == inst.Term():
+		return leader, 0 // it has stepped down, and its term can have no other leader
+	}
+	return leader, r.host.opts.Timing.Heartbeat + r.host.lateness(leader.Node) - time.Since(heard)
 }
 
-// replaceLeadersOn has the replicas stand that follow a leader on a node, and have not heard from it for
-// at least quiet.
-func (h *Host) replaceLeadersOn(node kv.NodeID, quiet time.Duration) {
+// whenSilent calls f when a leader has timed out, unless its node answers pings again or another replica leads.
+// A node that receives nothing goes on sending heartbeats until its lease ends.
+func whenSilent(r *Replica, inst *adapter.Instance, leader kv.ServerID, wait time.Duration, f func()) {
+	r.host.later(wait, func() {
+		switch now, left := leaderTimeout(r, inst); {
+		case now != leader || r.inst.Load() != inst || wire.Answers(r.host.opts.Mesh, leader.Node):
+		case left > 0:
+			whenSilent(r, inst, leader, left, f)
+		default:
+			f()
+		}
+	})
+}
+
+// replaceLeadersOn has the replicas stand that follow a leader on a node. If the node may still run, each
+// first waits until its leader is silent too.
+func (h *Host) replaceLeadersOn(node kv.NodeID, mayRun bool) {
 	orphans := 0
 	all := h.sorted()
 	for _, r := range all {
@@ -50,11 +77,17 @@ func (h *Host) replaceLeadersOn(node kv.NodeID, quiet time.Duration) {
 		if !ok || leader.Node != node || leader == r.id || inst == nil {
 			continue
 		}
-		heard, _ := inst.LastContact()
-		if rank, ok := r.rank(leader); ok && time.Since(heard) >= quiet {
-			term := inst.Term()
+		rank, votes := r.rank(leader)
+		if !votes {
+			continue
+		}
+		term, wait := inst.Term(), time.Duration(rank)*(stagger+r.farthestVoter(node))+rand.N(electionJitter)
+		stand := func() { h.later(wait, func() { r.standEarly(leader, term) }) }
+		if _, left := leaderTimeout(r, inst); mayRun && left > 0 {
+			whenSilent(r, inst, leader, left, stand)
+		} else {
 			candidates++
-			h.later(time.Duration(rank)*(stagger+r.farthestVoter(node))+rand.N(electionJitter), func() { r.standEarly(leader, term) })
+			stand()
 		}
 	}
 	if candidates == 0 {
@@ -103,14 +136,19 @@ func (h *Host) later(d time.Duration, f func()) {
 }
 
 // standEarly starts an election when its turn has come, unless another leader is known or another
-// candidate has stood since gone led in term; at most once in an election timeout.
+// candidate has stood since gone led in term; at most once in an election timeout. Of three voters,
+// a candidate that this replica has refused does not count, because it cannot win.
 func (r *Replica) standEarly(gone kv.ServerID, term uint64) {
 	inst := r.inst.Load()
 	vacant := func() bool {
 		leader, ok := r.leader()
-		return inst != nil && (!ok || leader == gone) && !r.standing.mute() && inst.Term() == term
+		if inst == nil || ok && leader != gone || r.standing.mute() {
+			return false
+		}
+		now := inst.Term()
+		return now == term || !ok && now == r.refusedTerm.Load() && voters(r.members()) <= 3
 	}
-	if !vacant() || r.host.SlowDisk() > 0 { // then the next in rank stands
+	if !vacant() || r.host.SlowDisk() > 0 || applyHangs(r) { // then the next in rank stands
 		return
 	}
 	now := time.Now()

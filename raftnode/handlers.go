@@ -3,6 +3,7 @@ package raftnode
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
@@ -20,6 +21,7 @@ func (h *Host) handle() {
 		peer.MethodRepair:        h.handleRepair,
 		peer.MethodLogEnd:        h.addressed((*Replica).handleLogEnd),
 		peer.MethodAppendEntries: h.addressed((*Replica).handleAppend),
+		wire.MethodAppendPart:    h.shared.links.Assemble(h.addressed((*Replica).handleAppend)),
 		peer.MethodRequestVote:   h.addressed((*Replica).handleVote),
 		peer.MethodPreVote:       h.addressed((*Replica).handlePreVote),
 		peer.MethodTimeoutNow:    h.addressed((*Replica).handleTimeoutNow),
@@ -134,7 +136,8 @@ func (r *Replica) handleVote(e wire.Envelope, in *wire.Reader, reply func([]byte
 	if inst == nil {
 		return r.errStopped()
 	}
-	return inst.HandleVote(e, b, r.members(), reply)
+	_, left := leaderTimeout(r, inst)
+	return inst.HandleVote(e, b, r.members(), left <= 0, onRefusal(reply, func() { r.refusedTerm.Store(b.Term) }))
 }
 
 func (r *Replica) handlePreVote(e wire.Envelope, in *wire.Reader, reply func([]byte, error)) error {
@@ -149,7 +152,24 @@ func (r *Replica) handlePreVote(e wire.Envelope, in *wire.Reader, reply func([]b
 	if inst == nil {
 		return r.errStopped()
 	}
-	return inst.HandlePreVote(e, b, r.members(), reply)
+	leader, left := leaderTimeout(r, inst)
+	members, term, silent := r.members(), inst.Term(), left <= 0
+	pair := slices.Contains(members, kv.Member{ID: e.From, Voter: true}) && slices.Contains(members, kv.Member{ID: r.id, Voter: true})
+	if silent && b.Term > term && pair && voters(members) <= 3 && r.standing.get().MayCampaign() == standing.Allowed {
+		// Only an older log is refused then. The two replicas are a majority without a leader, and this one can win.
+		reply = onRefusal(reply, func() { r.host.later(0, func() { r.standEarly(leader, term) }) })
+	}
+	return inst.HandlePreVote(e, b, members, silent, reply)
+}
+
+// onRefusal returns a reply that also calls f if the response refuses a vote.
+func onRefusal(reply func([]byte, error), f func()) func([]byte, error) {
+	return func(resp []byte, err error) {
+		if _, granted, malformed := wire.DecodeVote(resp); malformed == nil && !granted {
+			f()
+		}
+		reply(resp, err)
+	}
 }
 
 // handleTimeoutNow starts an election at a leader's request. A replica without a vote, that does
@@ -160,6 +180,9 @@ func (r *Replica) handleTimeoutNow(e wire.Envelope, _ *wire.Reader, reply func([
 	}
 	if m, ok := r.member(r.id); !ok || !m.Voter {
 		return kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "replica %s has no vote", r.id)
+	}
+	if applyHangs(r) {
+		return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "replica %s applies no entries", r.id)
 	}
 	if _, ok := r.member(e.From); !ok {
 		return kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "replica %s does not know %s", r.id, e.From)

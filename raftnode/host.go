@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/flow"
 )
 
 // tickInterval is the period of the chores that a host does for all replicas.
@@ -58,6 +59,7 @@ type Host struct {
 type sharedByInstances struct {
 	gather    *adapter.Gatherer
 	beats     *adapter.Beats
+	links     *flow.Links
 	repeats   adapter.Repeats
 	elections elections
 	stopped   chan struct{} // closed when the instances need no more heartbeats
@@ -73,7 +75,7 @@ func Open(ctx context.Context, opts Options) (*Host, error) {
 	h := &Host{
 		opts:     opts,
 		log:      opts.Logger.With("node", opts.Node.String()),
-		prober:   &prober{mesh: opts.Mesh, timeout: opts.Timing.Heartbeat / 4, vouched: opts.Vouched, peers: map[kv.NodeID]*probeQueue{}},
+		prober:   &prober{mesh: opts.Mesh, timeout: opts.Timing.Heartbeat / 2, vouched: opts.Vouched, peers: map[kv.NodeID]*probeQueue{}},
 		clocks:   clocks{samples: map[kv.NodeID]clockSample{}},
 		stages:   semaphore.NewWeighted(stagesMax),
 		changes:  changeLock{slots: semaphore.NewWeighted(createsMax), shards: map[kv.ShardID]bool{}},
@@ -84,6 +86,10 @@ func Open(ctx context.Context, opts Options) (*Host, error) {
 	h.shared.elections.timeout, h.shared.stopped = opts.Timing.Election, make(chan struct{})
 	h.shared.gather = adapter.NewGatherer(opts.Mesh, opts.Timing.Heartbeat/2)
 	h.shared.beats = adapter.NewBeats(opts.Mesh, opts.Timing.Heartbeat, h.lateness, opts.Scale.MaySleep)
+	h.shared.links = flow.NewLinks(flow.Options{
+		Mesh: opts.Mesh, Target: opts.Timing.Heartbeat / 10, Timeout: opts.Timing.Append,
+		Lateness: h.lateness, Streams: opts.Scale.Resume.Streams,
+	})
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	records, err := opts.Logs.Records()
 	if err != nil {

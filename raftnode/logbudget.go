@@ -221,6 +221,6 @@ func (s *logStore) truncate(inst *adapter.Instance, keep int64, regardless bool)
 	if from = min(from, last, r.snaps.Flushed().Index, r.snaps.needed()); from <= first {
 		return 0, nil
 	}
-	freed := s.size.through(from - 1)
+	freed := s.size.between(0, from-1)
 	return freed, s.DeleteRange(first, from-1)
 }

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
@@ -112,15 +113,17 @@ func (s *logSize) within(bytes int64) uint64 {
 	return 0
 }
 
-// through returns about how many bytes the entries up to an index have.
-func (s *logSize) through(index uint64) (bytes int64) {
+// between returns about how many bytes the entries after one index have, up to another.
+func (s *logSize) between(after, through uint64) (bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, c := range s.extents {
-		if c.first > index {
+	for _, c := range slices.Backward(s.extents) {
+		if c.last <= after {
 			break
 		}
-		bytes += c.bytes
+		if first, last := max(c.first, after+1), min(c.last, through); first <= last {
+			bytes += c.bytes * int64(last-first+1) / int64(c.last-c.first+1)
+		}
 	}
 	return bytes
 }

@@ -81,7 +81,7 @@ type Timing struct {
 	Election      time.Duration // an election without a winner is repeated after so long; 1 s
 	Lease         time.Duration // a leader that no majority answers for so long steps down; Heartbeat
 	Commit        time.Duration // how often a leader without writes sends the commit index; 200 ms
-	Append        time.Duration // an append without an answer is repeated after so long; 3 s
+	Append        time.Duration // appends that make no progress are repeated after so long; 1.5 s
 	WriteDeadline time.Duration // a write to the log that takes longer is a stall (R13); 3 s
 	ClockLimit    time.Duration // how far a leader's clock may be ahead of its voters' (R8); 1 s
 	// SnapshotEntries is after how many applied entries a snapshot is taken, unless the logs
@@ -102,7 +102,7 @@ func (t *Timing) setDefaults() {
 	set(&t.Election, time.Second)
 	set(&t.Lease, t.Heartbeat) // less would end the leadership of nodes that are merely overloaded
 	set(&t.Commit, 200*time.Millisecond)
-	set(&t.Append, 3*time.Second)
+	set(&t.Append, 1500*time.Millisecond)
 	set(&t.WriteDeadline, 3*time.Second)
 	set(&t.ClockLimit, time.Second)
 	if t.SnapshotEntries == 0 {

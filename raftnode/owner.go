@@ -57,6 +57,23 @@ func (o owner) Replicated(to kv.ServerID, term, index uint64, bytes int) {
 	}
 }
 
+// copyCostBytes stands for the fixed cost of a copy: the follower flushes its database and restarts Raft.
+const copyCostBytes = 4 << 20
+
+func (o owner) CopyIsCheaper(after uint64) bool {
+	r := o.r
+	imageBytes, applied := r.host.opts.Scale.Resume.ImageBytes, r.machine.Applied().Index
+	if imageBytes == nil || r.record.Kind != Durable || after >= applied {
+		return false
+	}
+	missing := r.store.size.between(after, applied)
+	if missing < copyCostBytes {
+		return false
+	}
+	image, known := imageBytes(r.id.Shard)
+	return known && missing >= copyCostBytes+2*image
+}
+
 // Apply applies committed entries. After the first failure it applies nothing more (R12): skipping an
 // entry would fork the state.
 func (o owner) Apply(entries []kv.Entry, undecodable error) []kv.EntryResult {
@@ -66,7 +83,9 @@ func (o owner) Apply(entries []kv.Entry, undecodable error) []kv.EntryResult {
 	}
 	start := time.Now()
 	r.proposer.load.applying.Begin()
+	r.proposer.load.applyBegan.Store(&start)
 	results, err := r.snaps.apply(entries)
+	r.proposer.load.applyBegan.Store(nil)
 	r.proposer.load.applying.End()
 	if err == nil && len(results) != len(entries) {
 		err = fmt.Errorf("the machine answered %d of %d entries", len(results), len(entries))

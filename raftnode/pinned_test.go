@@ -25,6 +25,7 @@ func TestFormatsArePinned(t *testing.T) {
 		chunkAnswer{status: 1, term: 2, offset: 3}.encode(),
 	))
 	pinned.Bytes(t, "beats", wire.Format, wire.AppendBeat([]byte{wire.Format}, wire.Beat{Envelope: testEnvelope, Term: 7, Index: 44}))
+	pinned.Bytes(t, "part", wire.Format, wire.Part{Message: 1, Total: 300, Number: 2, Data: []byte("data")}.Encode())
 	known := marks{number: 9, all: map[kv.ServerID]mark{testEnvelope.From: {end: position{term: 7, index: 44}, voted: 8, destroyed: 5}}}
 	pinned.Bytes(t, "marks", int(marksMagic[len(marksMagic)-1]-'0'), known.encodeLocked())
 }

@@ -92,6 +92,13 @@ func (q *queue) problem() *kv.Problem {
 		Help:    "free space where disks are full; otherwise see the logs of the nodes that hold the shard's replicas"}
 }
 
+// busy reports whether proposals are in flight, or wait although they are not throttled.
+func (q *queue) busy(throttled bool) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.inFlight > 0 || len(q.waiting) > 0 && !throttled
+}
+
 func (q *queue) signal() {
 	select {
 	case q.wake <- struct{}{}:

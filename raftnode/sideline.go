@@ -32,15 +32,17 @@ func (r *Replica) sidelined() bool { return r.standing.get().MayServe(facts{r}) 
 // stepAside records that another replica stands for election after term.
 func (r *Replica) stepAside(term uint64) {
 	r.standing.note(standing.Event{Kind: standing.StepAside, Term: term, Time: time.Now().Add(2 * r.host.opts.Timing.Election)})
-	r.endWaitingRequests()
+	r.sideline.end() // also if Raft has stepped down already: they may wait for the machine
 }
 
 // endWaitingRequests ends the requests that wait at a sidelined replica.
 func (r *Replica) endWaitingRequests() {
-	if !r.sidelined() {
-		return
+	if r.sidelined() {
+		r.sideline.end()
 	}
-	s := &r.sideline
+}
+
+func (s *sideline) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx != nil {

@@ -106,11 +106,12 @@ func (h *Host) DiskHangs() bool {
 	return len(h.disk.running) > 0 && time.Since(h.disk.running[0]) >= h.opts.Timing.WriteDeadline
 }
 
-// watchDisk judges the disk until the host closes. It has a goroutine of its own, because the host's
-// other chores wait for the disk.
+// watchDisk judges the disk and the leaders until the host closes. It has its own goroutine, because the
+// host's other chores wait for the disk.
 func (h *Host) watchDisk() {
 	timer := time.NewTimer(diskCheckEvery)
 	defer timer.Stop()
+	var busy map[*Replica]*standstill
 	for {
 		asleep := time.Now()
 		select {
@@ -120,9 +121,11 @@ func (h *Host) watchDisk() {
 		}
 		if time.Since(asleep) > diskCheckEvery+slowFor/2 {
 			h.disk.forget()
+			busy = nil
 		} else if _, suspect := h.disk.latency(); suspect {
 			h.judgeDisk()
 		}
+		busy = h.checkLeaders(busy)
 		timer.Reset(adapter.UntilTick(time.Now(), diskCheckEvery))
 	}
 }
@@ -135,7 +138,7 @@ type voterAnswer struct {
 
 // judgeDisk compares a suspect disk with those of the nodes that share shards with this one.
 func (h *Host) judgeDisk() {
-	answers := h.askOtherVoters()
+	answers := h.askOtherVoters(h.Replicas())
 	own, suspect := h.disk.latency()
 	fast := func(a voterAnswer) bool {
 		return a.known && a.disk > 0 && a.disk*slowFactor <= own-h.lateness(a.id.Node)
@@ -171,10 +174,10 @@ func (h *Host) judgeDisk() {
 }
 
 // askOtherVoters returns the answers of the other voters of each replica's shard.
-func (h *Host) askOtherVoters() map[*Replica][]voterAnswer {
+func (h *Host) askOtherVoters(replicas []*Replica) map[*Replica][]voterAnswer {
 	answers := map[*Replica][]voterAnswer{}
 	var wg sync.WaitGroup
-	for _, r := range h.Replicas() {
+	for _, r := range replicas {
 		others := slices.DeleteFunc(slices.Clone(r.members()), func(m kv.Member) bool { return !m.Voter || m.ID == r.id })
 		list := make([]voterAnswer, len(others))
 		answers[r] = list

@@ -10,15 +10,16 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/flow"
 	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
 const (
-	// sendWindow is how many chunks of a snapshot are on their way at once: 2 MiB, which
-	// fills a network of 1 GiB/s with answers after 2 ms, and bounds what both ends
-	// hold of it.
-	sendWindow = 8
+	// sendWindow bounds the chunks of a snapshot that are in flight, and so what both ends hold of it: 8 MiB. Nodes
+	// accept only sendWindowOld before kv.Level5, and a nearby one needs no more.
+	sendWindow    = 32
+	sendWindowOld = 8
 	// chunkTimeout bounds one message of a snapshot, sendTimeout how long a
 	// receiver may answer nothing useful, installTimeout how long it may take to
 	// restore.
@@ -46,6 +47,7 @@ type sending struct {
 
 	suspect bool // the image could not be read or installed, so the next attempt takes a new one
 
+	window flow.Window     // sizes the chunks, so that none waits long on a slow link
 	flight []chunkInFlight // oldest first, at most sendWindow
 	spare  [][]byte        // buffers that no chunk needs any more
 }
@@ -59,7 +61,8 @@ type chunkInFlight struct {
 
 type chunkReply struct {
 	chunkAnswer
-	err error
+	err    error
+	sample flow.Sample
 }
 
 // SendSnapshot carries the state to a follower and returns when it is installed
@@ -114,7 +117,7 @@ func (s *sending) run() (chunkAnswer, error) {
 		if err != nil {
 			return chunkAnswer{}, err
 		}
-		room := sendWindow - 1
+		room := s.chunksInFlight(len(c.data)) - 1
 		if c.last {
 			room = 0
 		}
@@ -133,10 +136,19 @@ func (s *sending) run() (chunkAnswer, error) {
 	}
 }
 
+// chunksInFlight returns how many chunks of a size may be in flight.
+func (s *sending) chunksInFlight(size int) int {
+	limit := sendWindowOld
+	if h := s.r.host; h.shared.links.Streams() && wire.RoundTrip(h.opts.Mesh, s.to.Node) >= nearby {
+		limit = sendWindow
+	}
+	return min(max(s.window.Bytes()/max(size, 1), 1), limit)
+}
+
 // read returns the next chunk, no sooner than the node's rate limit allows.
 func (s *sending) read() (chunk, error) {
 	c := s.next
-	buf := s.buffer()
+	buf := s.buffer()[:s.window.MessageBytes(snapshotChunkBytes)]
 	n, err := io.ReadFull(s.data, buf)
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
@@ -170,8 +182,9 @@ func (s *sending) launch(c chunk) {
 	answer := make(chan chunkReply, 1)
 	message := c.append(s.buffer()[:0], s.envelope())
 	s.flight = append(s.flight, chunkInFlight{c, message, answer})
+	link, inFlight, sent := s.r.host.shared.links.To(s.to.Node), int(c.end()-s.flight[0].c.offset), time.Now()
 	s.from.Send(peer.MethodSnapshotChunk, s.to, message, chunkTimeout, func(data []byte, err error) {
-		reply := chunkReply{err: err}
+		reply := chunkReply{err: err, sample: link.Sample(inFlight, sent)}
 		if err == nil {
 			reply.chunkAnswer, reply.err = decodeChunkAnswer(data)
 		}
@@ -201,6 +214,11 @@ func (s *sending) land() (answer chunkAnswer, lost bool, err error) {
 	select {
 	case reply := <-f.answer:
 		answer = reply.chunkAnswer
+		if reply.err == nil {
+			s.window.Add(reply.sample)
+		} else {
+			s.window.Lost()
+		}
 		if lost = reply.err != nil || answer.status == chunkNext && answer.offset < f.c.end(); lost {
 			if answer, err = s.deliver(&f.c); err != nil {
 				return answer, true, err

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -208,7 +210,7 @@ func TestLostChunkIsSentAgain(t *testing.T) {
 	bubbleWith(t, 3, Durable, setup, func(c *testCluster) {
 		l := c.leader()
 		slow := c.leaveBehind(l)
-		const lost = 3 * snapshotChunkBytes
+		var lost uint64
 		var mu sync.Mutex
 		sent := map[uint64]int{} // by offset
 		g := gates[l.id.Node]
@@ -227,22 +229,27 @@ func TestLostChunkIsSentAgain(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				sent[ck.offset]++
-				return ck.offset == lost && sent[lost] == 1
+				if lost == 0 && ck.offset >= 3*snapshotChunkBytes {
+					lost = ck.offset
+					return true
+				}
+				return false
 			}
 		})
 		c.net.Heal()
 		c.until("installed", time.Minute, func() bool { return machineOf(c.replica(slow)).get("k") == "v" })
 		mu.Lock()
 		defer mu.Unlock()
-		const behind = sendWindow - 1
+		last := slices.Max(slices.Collect(maps.Keys(sent))) // the sender asks there until the state is installed
+		windowEnd := lost + sendWindowOld*snapshotChunkBytes
 		for at, n := range sent {
-			switch i := int(at/snapshotChunkBytes) - lost/snapshotChunkBytes; {
-			case i < 0 && n != 1, i == 0 && n != 2, i > 0 && i <= behind && n > 2, i > behind && int(at/snapshotChunkBytes) < len(sent)-1 && n != 1:
+			switch {
+			case at < lost && n != 1, at == lost && n != 2, at < windowEnd && n > 2, at >= windowEnd && at < last && n != 1:
 				t.Errorf("the chunk at %d was sent %d times", at, n)
 			}
 		}
-		if len(sent) < sendWindow+2 {
-			t.Errorf("%d chunks: nothing is tested", len(sent))
+		if lost == 0 || last <= windowEnd {
+			t.Errorf("the chunks end at %d: nothing is tested", last)
 		}
 	})
 }

@@ -30,8 +30,8 @@ func (r *Replica) startInstance() (*adapter.Instance, error) {
 	o, t, shared := owner{r, r.snaps}, r.host.opts.Timing, &r.host.shared
 	return adapter.Start(adapter.Options{
 		ID: r.id, Replica: o, Machine: o, Log: s.Log, Mesh: r.host.opts.Mesh, Logger: r.log,
-		Gather: shared.gather, Beats: shared.beats, Repeats: &shared.repeats, Lateness: r.host.lateness,
-		Heartbeat: t.Heartbeat, Election: t.Election, Lease: t.Lease, Commit: t.Commit, Append: t.Append,
+		Gather: shared.gather, Beats: shared.beats, Links: shared.links, Repeats: &shared.repeats, Lateness: r.host.lateness,
+		Heartbeat: t.Heartbeat, Election: t.Election, Lease: t.Lease, Commit: t.Commit,
 	})
 }
 

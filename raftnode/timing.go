@@ -11,7 +11,8 @@ import (
 // well as for its own, so it is charged with all that the replica did meanwhile.
 type workload struct {
 	syncing, applying timing.Busy
-	distance          atomic.Int64 // the round trip to a majority, 0 if that is nearby
+	distance          atomic.Int64              // the round trip to a majority, 0 if that is nearby
+	applyBegan        atomic.Pointer[time.Time] // nil unless the machine is applying entries
 }
 
 // proposalWait is the wait of one proposal.

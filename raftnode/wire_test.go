@@ -152,6 +152,7 @@ func messages(e wire.Envelope) map[peer.Method][]byte {
 		peer.MethodSnapshotChunk: c.encode(e),
 		peer.MethodTerms:         {wire.Format, 1, 2, 1},
 		wire.MethodBeats:         wire.AppendBeat([]byte{wire.Format}, wire.Beat{Envelope: e, Term: 1, Index: 1}),
+		wire.MethodAppendPart:    wire.Part{Message: 1, Total: 4, Data: []byte("data")}.Encode(),
 		peer.MethodClock:         {wire.Format},
 	}
 }

@@ -78,6 +78,8 @@ func (n *Node) hostOptions() raftnode.Options {
 	}
 	o.Scale.Resume = staging.Resume{
 		Large:      n.isLarge,
+		ImageBytes: n.imageBytes,
+		Streams:    func() bool { return n.Level() >= kv.Level5 },
 		Checkpoint: staging.In(n.world.FS, n.world.FS.PathJoin(n.config.DataDir, "store")).Load,
 	}
 	return o
@@ -90,6 +92,18 @@ const resumedBytesMin = 32 << 20
 func (n *Node) isLarge(shard kv.ShardID) bool {
 	_, m, err := n.shards.Replica(shard)
 	return err == nil && m.Stats().Bytes >= resumedBytesMin
+}
+
+// imageRowBytes is about what a key or a remembered request adds to an image, beside keys and values.
+const imageRowBytes = 48
+
+func (n *Node) imageBytes(shard kv.ShardID) (int64, bool) {
+	_, m, err := n.shards.Replica(shard)
+	if err != nil {
+		return 0, false
+	}
+	s := m.Stats()
+	return s.Bytes + imageRowBytes*(s.Keys+s.Requests), true
 }
 
 // machineOf returns the state machine of a replica.

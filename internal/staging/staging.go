@@ -24,13 +24,17 @@ type Continuation struct {
 	Position []byte
 }
 
-// Resume is what a node's replicas need to continue transfers. Both functions are set, or neither.
+// Resume is what a node's replicas need to plan and continue transfers. Large and Checkpoint are both set, or neither.
 type Resume struct {
 	// Large reports whether a shard is large enough for it. The images of such a shard can be written
 	// more than once, and to a Continuation.
 	Large func(kv.ShardID) bool
 	// Checkpoint returns how far the last transfer to this node got.
 	Checkpoint func(kv.ShardID) (Checkpoint, bool)
+	// ImageBytes estimates the size of a shard's image. If it is nil, a follower gets the log while there is one.
+	ImageBytes func(kv.ShardID) (bytes int64, known bool)
+	// Streams reports whether all nodes accept the transfers of kv.Level5. It must be cheap.
+	Streams func() bool
 }
 
 // Ingestion is an engine's ingestion, together with its files.

@@ -11,7 +11,7 @@ const (
 	// raftnode
 	MethodRepair Method = 12 // a damaged replica asks for a whole state
 	MethodLogEnd Method = 13 // where a replica's log ends
-	// 14 is wire.MethodBeats.
+	// 14 is wire.MethodBeats, and 15 is wire.MethodAppendPart.
 
 	// internal/server
 	MethodLineage Method = 100 // whether the sender's data directory is an old copy

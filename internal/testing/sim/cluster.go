@@ -40,6 +40,7 @@ func NewCluster(config Config) *Cluster {
 	c.net.SetAll(c.calm())
 	c.net.SetZonesApart(c.config.Apart)
 	c.net.SetBandwidth(c.config.Bandwidth)
+	c.late.healed = make(chan struct{})
 	c.watch.init()
 	for i := range c.config.Nodes + c.config.Spares {
 		n := newNode(c, i)

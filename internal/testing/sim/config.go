@@ -37,12 +37,8 @@ type Config struct {
 	// Sick adds bad blocks, disks that are put back to a copy, and clocks that jump.
 	Sick bool
 
-	// Bandwidth is that of each link, in bytes per second; 0 = no limit.
-	Bandwidth int
-	// SteadyBytes is the size of the steady writer's values, in a run with a liveness phase.
-	SteadyBytes int
-	// Shipped gives the nodes the timeouts and the log sizes of a release. LogKept is then ignored.
-	Shipped bool
+	// Liveness is set for a run with a liveness phase.
+	Liveness
 
 	// SyncLag bounds how long a sync takes; 8 ms. Negative: no time.
 	SyncLag time.Duration
@@ -55,6 +51,16 @@ type Config struct {
 
 	Logger *slog.Logger // of the nodes; nil = none
 	Trace  io.Writer    // receives the schedule while it happens; may be nil
+}
+
+// Liveness has the settings under which a run's timing is checked.
+type Liveness struct {
+	// Bandwidth is that of each link, in bytes per second; 0 = no limit.
+	Bandwidth int
+	// SteadyBytes is the size of the steady writer's values.
+	SteadyBytes int
+	// Shipped gives the nodes the timeouts and the log sizes of a release. LogKept is then ignored.
+	Shipped bool
 }
 
 func (c Config) withDefaults() Config {

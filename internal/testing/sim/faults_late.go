@@ -21,9 +21,10 @@ const (
 // lateness delays every other goroutine that begins a leader's term, separately for each replica,
 // while it is on.
 type lateness struct {
-	on   atomic.Bool
-	mu   sync.Mutex
-	seen map[string]int // by the attributes of the replica's logger
+	on     atomic.Bool
+	healed chan struct{} // closed to end the delays at once
+	mu     sync.Mutex
+	seen   map[string]int // by the attributes of the replica's logger
 
 	line atomic.Pointer[slowLine] // delays one more line, if it is not nil
 }
@@ -58,7 +59,10 @@ func (h lateHandler) Enabled(ctx context.Context, level slog.Level) bool {
 
 func (h lateHandler) Handle(ctx context.Context, r slog.Record) error {
 	if h.late.on.Load() && strings.Contains(r.Message, lateLine) && h.late.holds(h.attrs) {
-		time.Sleep(lateBy)
+		select {
+		case <-time.After(lateBy):
+		case <-h.late.healed:
+		}
 	}
 	if l := h.late.line.Load(); l != nil && strings.Contains(r.Message, l.message) &&
 		strings.Contains(h.attrs, "process="+l.node+" ") && strings.Contains(h.attrs, "shard="+l.shard.String()+" ") {

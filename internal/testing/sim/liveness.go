@@ -21,6 +21,14 @@ import (
 const (
 	// resumeWithin is that bound, without the time that messages spend on the links.
 	resumeWithin = 3 * time.Second
+	// resumeTrips are the round trips of those messages: a pre-vote, a vote, finding where the logs match, the
+	// missing entries, and the write.
+	resumeTrips = 5
+	// The nodes wait longer on purpose in two cases, each with a second fault. A process that has just started waits
+	// for the absent nodes before it votes (protocols.md rule 24: old copies do not vote). And silence is excused
+	// while a node lacks CPU time.
+	startWait = 3 * time.Second
+	lateWait  = 3 * time.Second
 	// entryOverhead is about what a log entry has beside the steady writer's value.
 	entryOverhead = 300
 )
@@ -117,6 +125,7 @@ func (c *Cluster) livenessPhase() {
 // heal ends all faults of some machines and of the links between them.
 func (n *nemesis) heal(core []*Node) {
 	n.c.late.on.Store(false)
+	close(n.c.late.healed)
 	for _, node := range core {
 		node.Mend()
 		node.SlowDisk(0)
@@ -156,7 +165,7 @@ func (c *Cluster) expectCommit(core []*Node, shard int) {
 	if len(holders) == 0 {
 		return
 	}
-	bound := resumeWithin + c.linkTime(c.missingBytes(core))
+	bound := c.resumeBound(core)
 	// A new write starts every 100 ms, so the time of the first success does not depend on a client's timeout.
 	var took atomic.Int64
 	var writes sync.WaitGroup
@@ -177,6 +186,21 @@ func (c *Cluster) expectCommit(core []*Node, shard int) {
 	default:
 		c.note("shard %s commits after %s; the bound is %s", id, took, bound)
 	}
+}
+
+// resumeBound returns how long the core may take to commit, from now.
+func (c *Cluster) resumeBound(core []*Node) time.Duration {
+	bound := resumeWithin + resumeTrips*c.config.Apart + c.linkTime(c.missingBytes(core))
+	if c.net.Late(0) > 0 {
+		bound += lateWait
+	}
+	youngest := startWait
+	for _, n := range core {
+		n.mu.Lock()
+		youngest = min(youngest, time.Since(n.began))
+		n.mu.Unlock()
+	}
+	return bound + startWait - youngest
 }
 
 // majorityOf returns the machines of the core that vote in a shard, or nil unless they are a majority in each

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestLiveness ends campaigns with a liveness phase. The nodes have the settings of a release.
-func TestLiveness(t *testing.T) {
+// TestLivenessCampaign ends campaigns with a liveness phase. The nodes have the settings of a release.
+func TestLivenessCampaign(t *testing.T) {
 	seeds := 12
 	if testing.Short() {
 		seeds = 1
@@ -22,7 +22,7 @@ func TestLiveness(t *testing.T) {
 func livenessConfig(seed uint64) Config {
 	config := Config{
 		Seed: seed, Shards: 2, Groups: 2, Clients: 4, SyncLag: time.Millisecond, FaultEvery: 4 * time.Second,
-		Shipped: true, Bandwidth: 100e6 / 8, SteadyBytes: 100,
+		Liveness: Liveness{Shipped: true, Bandwidth: 100e6 / 8, SteadyBytes: 100},
 	}
 	if seed%3 > 0 { // every second machine is distant
 		config.Zones, config.Apart = 2, []time.Duration{1: 100 * time.Millisecond, 2: 400 * time.Millisecond}[seed%3]

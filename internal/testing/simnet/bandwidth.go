@@ -6,10 +6,6 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// packetBytes is the size up to which a message passes the large messages of other lanes, as a packet
-// passes the data that waits in the buffers of other connections.
-const packetBytes = 1500
-
 // SetBandwidth limits each directed link to so many bytes per second; 0 is no limit. With a limit, each
 // lane also keeps its order, as a TCP connection does. It is no fault, so Heal does not change it.
 func (n *Network) SetBandwidth(bytesPerSecond int) {
@@ -44,13 +40,13 @@ func (n *Network) arrivalLocked(l *lane, m *message, delay time.Duration) time.T
 		return now.Add(delay)
 	}
 	key := linkKey{m.from.id, m.to.id}
-	wait := time.Duration(len(m.payload)) * time.Second / time.Duration(n.bandwidth)
-	queued := max(n.busyUntil[key].Sub(now), 0)
-	n.busyUntil[key] = now.Add(queued + wait)
-	if len(m.payload) > packetBytes {
-		wait += queued
-	}
-	if due := now.Add(wait + delay); due.After(l.lastDue) {
+	alone := time.Duration(len(m.payload)) * time.Second / time.Duration(n.bandwidth)
+	behindAll := max(n.busyUntil[key].Sub(now), 0) + alone
+	n.busyUntil[key] = now.Add(behindAll)
+	// Connections share a link, so a lane does not wait for the backlog of another one. It gets half the bandwidth.
+	shared := max(l.busyUntil.Sub(now), 0) + 2*alone
+	l.busyUntil = now.Add(min(behindAll, shared))
+	if due := l.busyUntil.Add(delay); due.After(l.lastDue) {
 		l.lastDue = due
 	}
 	return l.lastDue

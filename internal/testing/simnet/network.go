@@ -114,7 +114,8 @@ type lane struct {
 	queue messageHeap
 	wake  chan struct{} // holds one token: look again
 
-	lastDue time.Time // of the newest message, if links have a bandwidth
+	// If links have a bandwidth: when the newest message has left, and when it arrives.
+	busyUntil, lastDue time.Time
 }
 
 func (l *lane) signal() {

@@ -13,7 +13,7 @@ import (
 
 // EntriesPerMessageMax bounds what is accepted in one AppendEntries. It is more than this
 // release sends, for later releases that send more.
-const EntriesPerMessageMax = 8 * kv.EntriesPerAppendMax
+const EntriesPerMessageMax = 8 * entriesPerBatch
 
 // EncodeAppend returns the message for an AppendEntries.
 func EncodeAppend(e wire.Envelope, m *raft.AppendEntriesRequest) []byte {

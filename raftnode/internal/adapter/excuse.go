@@ -99,9 +99,6 @@ func (p *pipeline) renewLocked() {
 	if len(p.answers) > 0 {
 		return
 	}
-	f := &appendFuture{
-		start: time.Now(), req: &raft.AppendEntriesRequest{}, resp: &raft.AppendEntriesResponse{Success: true}, done: make(chan struct{}),
-	}
-	close(f.done)
+	f := &appendFuture{start: time.Now(), resp: raft.AppendEntriesResponse{Success: true}}
 	p.answers <- f // has room: all senders hold p.mu
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/flow"
 	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
@@ -63,8 +64,9 @@ func (*testReplica) MayTalkTo(kv.NodeID) error                   { return nil }
 func (*testReplica) Replicated(kv.ServerID, uint64, uint64, int) {}
 
 func newTestTransport(mesh peer.Mesh, g *Gatherer) *transport {
-	o := Options{Replica: &testReplica{}, Log: &Log{}, Mesh: mesh, Gather: g, Heartbeat: time.Second, Append: time.Second}
+	o := Options{Replica: &testReplica{}, Log: &Log{}, Mesh: mesh, Gather: g, Heartbeat: time.Second}
 	o.Lateness = func(kv.NodeID) time.Duration { return 0 }
+	o.Links = flow.NewLinks(flow.Options{Mesh: mesh, Timeout: time.Minute, Lateness: o.Lateness})
 	return &transport{Options: o, stop: make(chan struct{})}
 }
 
@@ -231,9 +233,11 @@ func TestPipelineDropsOvertakenAnswers(t *testing.T) {
 	}
 	var got []uint64
 	for len(p.Consumer()) > 0 {
-		got = append(got, (<-p.Consumer()).Request().Entries[0].Index)
+		for _, entry := range (<-p.Consumer()).Request().Entries {
+			got = append(got, entry.Index)
+		}
 	}
-	if !slices.Equal(got, []uint64{8, 9, 7}) || p.inFlight != 0 {
+	if !slices.Equal(got, []uint64{8, 9}) || !p.refused || p.inFlight != 0 {
 		t.Errorf("the library saw the answers for %v, and %d are in flight", got, p.inFlight)
 	}
 }

@@ -22,6 +22,7 @@ type Instance struct {
 	transport *transport
 	inbox     *inbox
 
+	delayed    backpressure
 	timer      followerTimer
 	config     atomic.Pointer[Configuration]
 	lastLeader atomic.Pointer[parsedID]
@@ -41,7 +42,8 @@ type Instance struct {
 func Start(o Options) (*Instance, error) {
 	i := &Instance{id: o.ID, log: o.Log, inbox: newInbox(o.ID), ended: make(chan error, 1)}
 	i.transport = &transport{Options: o, inbox: i.inbox, stop: make(chan struct{})}
-	m := machine{id: o.ID, Machine: o.Machine, log: o.Log}
+	m := machine{id: o.ID, Machine: o.Machine, log: o.Log, delayed: &i.delayed}
+	i.delayed.advance(o.Machine.Flushed().Index)
 	config := o.raftConfig()
 	config.Logger = leaseLogger{config.Logger, i.transport}
 	started, err := raft.NewRaft(config, m, o.Log, o.Log, m, transportOf(i.transport))
@@ -177,8 +179,11 @@ func (i *Instance) stepDown() {
 	_ = i.inbox.deliver(m, 0, func(any, error) {})
 }
 
-// TimeoutNow makes a follower start an election at once.
+// TimeoutNow makes a follower or a candidate start an election at once.
 func (i *Instance) TimeoutNow() {
+	if i.raft.State() == raft.Candidate {
+		i.stepDown() // or it would wait for the end of its round
+	}
 	m := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	_ = i.inbox.deliver(m, 0, func(any, error) {}) // full: Raft is busy, its timeout does the same
 }
@@ -209,6 +214,7 @@ func (i *Instance) Stop(ctx context.Context) error {
 	}
 	i.shutdown.Do(func() {
 		close(i.transport.stop)
+		i.delayed.close()
 		future := i.raft.Shutdown()
 		go func() { i.ended <- future.Error() }()
 	})

@@ -18,8 +18,9 @@ const snapshotID = "state"
 // the flushed state, and a follower is sent the current one.
 type machine struct {
 	Machine
-	id  kv.ServerID
-	log *Log
+	id      kv.ServerID
+	log     *Log
+	delayed *backpressure
 }
 
 var (
@@ -31,6 +32,7 @@ var (
 func (m machine) ApplyBatch(logs []*raft.Log) []any {
 	if len(logs) > 0 {
 		awaitOwnWrite(&m.log.own, logs[len(logs)-1].Index)
+		defer m.delayed.advance(logs[len(logs)-1].Index)
 	}
 	responses := make([]any, len(logs))
 	results := m.Machine.Apply(DecodeEntries(m.id.Shard, logs))

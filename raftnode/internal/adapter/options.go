@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/flow"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -20,11 +21,12 @@ type Options struct {
 	// These are shared by the node's instances.
 	Gather  *Gatherer
 	Beats   *Beats
+	Links   *flow.Links
 	Repeats *Repeats
 	// Lateness returns how much longer a response from a node may take because CPU time is short.
 	Lateness func(kv.NodeID) time.Duration
 	// See raftnode.Timing.
-	Heartbeat, Election, Lease, Commit, Append time.Duration
+	Heartbeat, Election, Lease, Commit time.Duration
 }
 
 // Replica is the owner of an instance. Its methods are called from any goroutine, and only SendSnapshot
@@ -45,6 +47,8 @@ type Replica interface {
 	Replaced()
 	// Replicated is called when a follower confirms the log up to an index, after an append of so many bytes.
 	Replicated(to kv.ServerID, term, index uint64, bytes int)
+	// CopyIsCheaper reports whether the state is much smaller than the applied entries after an index.
+	CopyIsCheaper(after uint64) bool
 	// SendSnapshot returns when a follower has installed a state, or has refused it with a newer term.
 	SendSnapshot(from *Instance, to kv.ServerID, s Snapshot) (newerTerm uint64, err error)
 }

@@ -1,20 +1,21 @@
 package adapter
 
 import (
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/internal/flow"
 	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
 const (
-	// pipelineWindow and pipelineBytesMax bound what is in flight to one follower, unless it is
-	// a single message.
-	pipelineWindow   = 32
-	pipelineBytesMax = 32 << 20
+	// pipelineWindow bounds the messages in flight to one follower. The link bounds their bytes.
+	pipelineWindow = 32
 	// pipelineBacklog bounds the answers that the library has not looked at yet.
 	pipelineBacklog = 4 * pipelineWindow
 )
@@ -22,19 +23,23 @@ const (
 // pipeline sends appends without waiting for each answer. It has no goroutine:
 // answers arrive on the mesh's. After the first failure it is of no more use: the
 // failed answer, or the next send, makes the library close it and fall back to
-// one message at a time until that succeeds. Nothing in it waits without a bound,
-// because every message in flight has a deadline.
+// one message at a time until that succeeds. It also fails when messages are in
+// flight and nothing makes progress.
 type pipeline struct {
-	t       *transport
-	e       wire.Envelope
-	answers chan raft.AppendFuture
-	room    chan struct{} // holds one when something left the window
-	sent    uint64        // the newest commit index that was sent; owned by the sending goroutine
-	active  time.Time     // when the last message with news was sent, or the link woke; likewise
+	t          *transport
+	e          wire.Envelope
+	link       *flow.Link
+	answers    chan raft.AppendFuture
+	room       chan struct{} // holds one when something left the window
+	sent       uint64        // the newest commit index that was sent; owned by the sending goroutine
+	active     time.Time     // when the last message with news was sent, or the link woke; likewise
+	copyFailed bool          // see sendCopy; likewise
 
 	mu           sync.Mutex
 	inFlight     int
 	bytes        int
+	progress     time.Time // when a response last arrived, or the wait for one began
+	declined     bool      // the follower has returned an error, as it does without room
 	failed       bool
 	refused      bool      // the follower has refused an append; the library then stops reading answers
 	acknowledged uint64    // the newest entry that the follower has confirmed
@@ -46,6 +51,7 @@ func newPipeline(t *transport, e wire.Envelope) *pipeline {
 	return &pipeline{
 		t:       t,
 		e:       e,
+		link:    t.Links.To(e.To.Node),
 		active:  time.Now(),
 		heard:   time.Now(), // the library opens a pipeline after a success
 		answers: make(chan raft.AppendFuture, pipelineBacklog),
@@ -53,60 +59,58 @@ func newPipeline(t *transport, e wire.Envelope) *pipeline {
 	}
 }
 
-// appendFuture is one append in a pipeline.
+// appendFuture is an append that has ended. The library reads only the term and the last index of its request.
 type appendFuture struct {
 	start time.Time
-	req   *raft.AppendEntriesRequest
-	resp  *raft.AppendEntriesResponse
+	req   raft.AppendEntriesRequest
+	resp  raft.AppendEntriesResponse
 	err   error
-	done  chan struct{} // closed when resp and err are set
+
+	last       uint64 // see lastOf
+	bytes      int
+	hasEntries bool
 }
 
-func (f *appendFuture) Error() error {
-	<-f.done
-	return f.err
-}
+func (f *appendFuture) Error() error                          { return f.err }
 func (f *appendFuture) Start() time.Time                      { return f.start }
-func (f *appendFuture) Request() *raft.AppendEntriesRequest   { return f.req }
-func (f *appendFuture) Response() *raft.AppendEntriesResponse { return f.resp }
+func (f *appendFuture) Request() *raft.AppendEntriesRequest   { return &f.req }
+func (f *appendFuture) Response() *raft.AppendEntriesResponse { return &f.resp }
 
 // Consumer is where the library reads answers.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
 
-// Close makes later sends fail. Later answers are dropped.
+// Close makes later sends fail. Later answers are dropped. If the follower has declined entries, it pauses: the
+// library would send them again at once.
 func (p *pipeline) Close() error {
-	p.fail()
+	p.mu.Lock()
+	p.failed = true
+	declined := p.declined
+	p.mu.Unlock()
 	p.t.open.remove(p)
+	if declined {
+		p.t.pause(p.t.Heartbeat / 4)
+	}
 	return nil
 }
 
-// AppendEntries sends a message, and waits only for room in the window. It is called by one
-// goroutine at a time.
-func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+// AppendEntries sends the log from the start of m on (backlog.go), and does not wait for responses. It is called by
+// one goroutine at a time. The library ignores the future.
+func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if p.idle(m) && p.sleep(m) {
-		return nil, nil // the library ignores the future, and sends the new entries next
+		return nil, nil // the library sends the new entries next
 	}
 	if err := p.t.maySend(p.e.To.Node); err != nil {
-		p.fail()
 		return nil, err
 	}
-	req := p.t.encodeAppend(p.e, m)
-	if err := p.enter(len(req)); err != nil {
-		return nil, err
+	if index := p.sendCopy(m); index > 0 {
+		m.Entries = endingAt(index) // the next append confirms it
+		return nil, nil
 	}
-	f := &appendFuture{start: time.Now(), req: m, resp: resp, done: make(chan struct{})}
-	p.send(m, req, p.t.appendTimeout(p.e.To.Node, m, len(req)), func(data []byte, err error) {
-		if err == nil {
-			err = p.t.decodeResponse(p.e, m, len(req), data, resp)
-		}
-		if err != nil {
-			*resp = raft.AppendEntriesResponse{} // not a success
-		}
-		f.err = err
-		close(f.done)
-		p.leave(len(req), f)
-	})
-	return f, nil
+	last, err := p.sendBacklog(*m)
+	if last > m.PrevLogEntry {
+		m.Entries = endingAt(last)
+	}
+	return nil, err
 }
 
 // idle reports whether the follower knows that the whole log is committed, and has had no news for a
@@ -139,64 +143,116 @@ func (p *pipeline) sleep(m *raft.AppendEntriesRequest) (grown bool) {
 	return p.t.asleep.endsAfter(m.PrevLogEntry)
 }
 
-// send delays an append with nothing new for the follower, so that it is sent together with
-// others.
-func (p *pipeline) send(m *raft.AppendEntriesRequest, req []byte, timeout time.Duration, done func([]byte, error)) {
-	to := p.e.To.Node
-	if len(m.Entries) == 0 && m.LeaderCommitIndex <= p.sent {
+// send sends one append, and waits only for room on the link. It delays an append with nothing new for the
+// follower, so that it is sent together with others.
+func (p *pipeline) send(m *raft.AppendEntriesRequest) {
+	to, req := p.e.To.Node, p.t.encodeAppend(p.e, m)
+	f := &appendFuture{start: time.Now(), last: lastOf(m), bytes: len(req), hasEntries: len(m.Entries) > 0}
+	f.req.Term, f.req.LeaderCommitIndex = m.Term, m.LeaderCommitIndex
+	p.mu.Lock()
+	if p.inFlight == 0 {
+		p.progress = f.start
+	}
+	p.inFlight++
+	p.bytes += f.bytes
+	p.mu.Unlock()
+	done := func(data []byte, err error) { p.receive(f, data, err) }
+	if !f.hasEntries && m.LeaderCommitIndex <= p.sent {
+		timeout := time.Until(p.link.Deadline())
 		p.t.Gather.send(to, heldMessage{t: p.t, method: peer.MethodAppendEntries, req: req, timeout: timeout, done: done})
 		return
 	}
-	p.sent, p.active = m.LeaderCommitIndex, time.Now()
+	p.sent, p.active = m.LeaderCommitIndex, f.start
 	p.t.Gather.flush(to) // nothing is to overtake an earlier append
-	p.t.Mesh.Send(to, peer.MethodAppendEntries, req, time.Now().Add(timeout), done)
+	p.link.Send(flow.Append{Data: req, Stop: p.t.stop, Done: done, Proceed: func() error { return p.proceed(f) }})
 }
 
-func (p *pipeline) enter(bytes int) error {
+// proceed is called when the link has room for an append, or for a part of it.
+func (p *pipeline) proceed(f *appendFuture) error {
+	p.mu.Lock()
+	failed := p.failed || p.refused
+	if time.Since(f.start) > p.t.Heartbeat/10 { // it has waited for the link, which has moved on
+		now := time.Now()
+		p.progress = now
+		p.t.replicated.Store(&now)
+	}
+	p.mu.Unlock()
+	if failed {
+		return raft.ErrPipelineShutdown
+	}
+	return p.t.maySend(p.e.To.Node)
+}
+
+var errNoProgress = errors.New("the follower makes no progress")
+
+// awaitRoom returns when another append may leave.
+func (p *pipeline) awaitRoom() error {
 	for {
 		p.mu.Lock()
-		if p.failed {
-			p.mu.Unlock()
+		failed, inFlight, bytes, progress := p.failed || p.refused, p.inFlight, p.bytes, p.progress
+		p.mu.Unlock()
+		if failed {
 			return raft.ErrPipelineShutdown
 		}
-		if p.inFlight == 0 || p.inFlight < pipelineWindow && p.bytes+bytes <= pipelineBytesMax {
-			p.inFlight++
-			p.bytes += bytes
-			p.mu.Unlock()
+		if inFlight == 0 {
 			return nil
 		}
-		p.mu.Unlock()
+		left := p.link.Timeout() - time.Since(progress)
+		if left <= 0 {
+			return errNoProgress
+		}
+		if inFlight < pipelineWindow && (bytes <= flow.SmallBytes || !p.link.Crowded()) {
+			return nil
+		}
 		// Delayed appends may fill the window: the library sends them in a loop while it transfers
 		// leadership, and refuses writes meanwhile.
 		p.t.Gather.flush(p.e.To.Node)
 		select {
 		case <-p.room:
+		case <-time.After(left):
 		case <-p.t.stop:
 			return raft.ErrTransportShutdown
 		}
 	}
 }
 
+// receive handles the response to an append.
+func (p *pipeline) receive(f *appendFuture, data []byte, err error) {
+	if err == nil {
+		err = DecodeAppendResponse(data, &f.resp)
+	}
+	if err != nil {
+		f.err, f.resp = err, raft.AppendEntriesResponse{} // not a success
+	}
+	if f.resp.Success && f.last > 0 {
+		p.t.Replica.Replicated(p.e.To, f.req.Term, f.last, f.bytes)
+	}
+	p.leave(f)
+}
+
 // leave makes room, and passes an answer on to the library.
-func (p *pipeline) leave(bytes int, f *appendFuture) {
+func (p *pipeline) leave(f *appendFuture) {
 	defer p.signal()
+	now := time.Now()
+	declined := f.hasEntries && f.err != nil && kv.OutcomeOf(f.err) == kv.OutcomeNotApplied
+	if declined || f.hasEntries && f.resp.Success {
+		p.t.replicated.Store(&now)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.inFlight--
-	p.bytes -= bytes
+	p.bytes -= f.bytes
+	p.progress = now
+	p.declined = p.declined || declined
 	p.failed = p.failed || f.err != nil
 	p.refused = p.refused || !f.resp.Success
 	if f.resp.Success {
-		p.committed, p.heard = max(p.committed, f.req.LeaderCommitIndex), time.Now()
-	}
-	if n := len(f.req.Entries); n > 0 && f.resp.Success {
-		last := f.req.Entries[n-1].Index
-		if last < p.acknowledged {
-			// It was overtaken. The library would forget that the follower has the later entries,
-			// and a transfer of leadership would wait for them in vain.
-			return
+		p.committed, p.heard = max(p.committed, f.req.LeaderCommitIndex), now
+		// The library takes the latest index for the end of the follower's log. After a response that was overtaken,
+		// a transfer of leadership would wait in vain for entries that the follower has.
+		if f.last > p.acknowledged {
+			p.acknowledged, f.req.Entries = f.last, endingAt(f.last)
 		}
-		p.acknowledged = last
 	}
 	select {
 	case p.answers <- f:
@@ -205,13 +261,6 @@ func (p *pipeline) leave(bytes int, f *appendFuture) {
 		// must not mistake this answer for another.
 		p.failed = true
 	}
-}
-
-func (p *pipeline) fail() {
-	p.mu.Lock()
-	p.failed = true
-	p.mu.Unlock()
-	p.signal()
 }
 
 func (p *pipeline) signal() {

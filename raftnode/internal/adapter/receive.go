@@ -23,23 +23,37 @@ func (i *Instance) HandleAppend(e wire.Envelope, m *AppendRequest, bytes int, re
 			// The answer may cover entries from when this replica led, which are not on disk yet.
 			data, err = nil, kv.Errorf(kv.CodeUnavailable, kv.OutcomeUnknown, "replica %s still writes its log", i.id)
 		}
-		reply(data, err)
+		var resp raft.AppendEntriesResponse
+		if err != nil || bytes < delayedBytesMin || DecodeAppendResponse(data, &resp) != nil || !resp.Success {
+			reply(data, err)
+			return
+		}
+		i.delayed.after(applyFirst(m), func() {
+			if i.transport.Replica.Mute() {
+				reply(nil, MuteError(i.id))
+			} else {
+				reply(data, nil)
+			}
+		})
 	})
 }
 
-// HandleVote passes on a request for a vote. members is the newest configuration.
-func (i *Instance) HandleVote(e wire.Envelope, b wire.Ballot, members []kv.Member, reply func([]byte, error)) error {
+// HandleVote passes on a request for a vote. members is the newest configuration. The library refuses votes while it
+// knows a leader, and may take three timeouts to forget a silent one. leaderSilent skips that check.
+func (i *Instance) HandleVote(e wire.Envelope, b wire.Ballot, members []kv.Member, leaderSilent bool, reply func([]byte, error)) error {
 	return i.deliver(&raft.RequestVoteRequest{
 		RPCHeader: voteHeader(e, members, b.Transfer),
-		Term:      b.Term, LastLogIndex: b.LastIndex, LastLogTerm: b.LastTerm, LeadershipTransfer: b.Transfer,
+		Term:      b.Term, LastLogIndex: b.LastIndex, LastLogTerm: b.LastTerm, LeadershipTransfer: b.Transfer || leaderSilent,
 	}, 0, reply)
 }
 
-// HandlePreVote is HandleVote for a pre-vote.
-func (i *Instance) HandlePreVote(e wire.Envelope, b wire.Ballot, members []kv.Member, reply func([]byte, error)) error {
-	return i.deliver(&raft.RequestPreVoteRequest{
-		RPCHeader: preVoteHeader(e, members), Term: b.Term, LastLogIndex: b.LastIndex, LastLogTerm: b.LastTerm,
-	}, 0, reply)
+// HandlePreVote is HandleVote for a pre-vote. There, only a request from the known leader's address passes the check.
+func (i *Instance) HandlePreVote(e wire.Envelope, b wire.Ballot, members []kv.Member, leaderSilent bool, reply func([]byte, error)) error {
+	h := preVoteHeader(e, members)
+	if leader, known := i.Leader(); known && leaderSilent {
+		h.Addr = []byte(raftAddress(leader))
+	}
+	return i.deliver(&raft.RequestPreVoteRequest{RPCHeader: h, Term: b.Term, LastLogIndex: b.LastIndex, LastLogTerm: b.LastTerm}, 0, reply)
 }
 
 // HandleTimeoutNow passes on a leader's request to start an election.

@@ -24,6 +24,8 @@ type transport struct {
 	asleep sleepers
 	open   pipelines
 	stop   chan struct{} // closed when the instance stops, which ends all waits for answers
+
+	replicated atomic.Pointer[time.Time] // see Instance.LastReplicated
 }
 
 var (
@@ -103,86 +105,36 @@ func (t *transport) envelope(to raft.ServerID) (wire.Envelope, error) {
 	return wire.Envelope{From: t.ID, To: id}, err
 }
 
-// appendTimeout gives large messages more time, assuming at least 16 MiB/s. A late answer to a heartbeat
-// still shows that the follower is there, until the leader would step down.
-func (t *transport) appendTimeout(to kv.NodeID, m *raft.AppendEntriesRequest, bytes int) time.Duration {
-	if IsHeartbeat(m) {
-		return t.Heartbeat + t.Lateness(to)
-	}
-	return t.Append + t.Lateness(to) + time.Duration(bytes)*time.Second/(16<<20)
-}
-
-// AppendEntries sends a message and waits for the answer. If a follower does not answer, the
-// error is held back until it does: the library counts failures, and after ten of them waits
-// ten seconds before each attempt. In that time, a node that has returned would receive neither
-// entries nor the commit index.
+// AppendEntries sends a heartbeat, or an append outside a pipeline, and waits for the response.
 func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, m *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	e, err := t.envelope(id)
 	if err != nil {
 		return err
 	}
-	if IsHeartbeat(m) {
-		t.asleep.awaitAwake(e.To, m.Term)
+	if !IsHeartbeat(m) {
+		return t.findMatch(e, m, resp)
 	}
-	req := t.encodeAppend(e, m)
+	t.asleep.awaitAwake(e.To, m.Term)
 	send := t.call
 	// The library asks for a heartbeat only after the answer to the last. If that is late already,
 	// holding it back could let the follower time out.
-	if IsHeartbeat(m) && wire.RoundTrip(t.Mesh, e.To.Node) < t.Heartbeat/5 {
+	if wire.RoundTrip(t.Mesh, e.To.Node) < t.Heartbeat/5 {
 		send = t.callSoon
 	}
-	data, err := send(peer.MethodAppendEntries, e.To, req, t.appendTimeout(e.To.Node, m, len(req)))
+	// A late response still shows that the follower is there, until the leader would step down.
+	data, err := send(peer.MethodAppendEntries, e.To, t.encodeAppend(e, m), t.Heartbeat+t.Lateness(e.To.Node))
 	if err != nil {
-		if !IsHeartbeat(m) {
-			t.awaitAnswer(e, m.Term)
-		}
 		return err
 	}
-	return t.decodeResponse(e, m, len(req), data, resp)
-}
-
-// decodeResponse decodes the response to an append of so many bytes, and reports the follower's progress.
-func (t *transport) decodeResponse(e wire.Envelope, m *raft.AppendEntriesRequest, bytes int, data []byte, resp *raft.AppendEntriesResponse) error {
-	err := DecodeAppendResponse(data, resp)
-	if err == nil && resp.Success && !IsHeartbeat(m) {
-		t.Replica.Replicated(e.To, m.Term, m.PrevLogEntry+uint64(len(m.Entries)), bytes)
-	}
-	return err
+	return DecodeAppendResponse(data, resp)
 }
 
 // encodeAppend encodes a message of the library. It withholds a commit index that counts on a copy of
 // this leader that is not on disk yet, and one beyond the entries that the message proves to be the same
 // on both sides: the follower may have others there, and would apply them.
 func (t *transport) encodeAppend(e wire.Envelope, m *raft.AppendEntriesRequest) []byte {
-	m.LeaderCommitIndex = min(durableIndex(&t.Log.own, m.LeaderCommitIndex), m.PrevLogEntry+uint64(len(m.Entries)))
+	m.LeaderCommitIndex = min(durableIndex(&t.Log.own, m.LeaderCommitIndex), lastOf(m))
 	return EncodeAppend(e, m)
-}
-
-const (
-	answerWaitFirst = 10 * time.Millisecond
-	// answerWaitMax ends the wait for a follower that was removed from the shard while
-	// it was silent.
-	answerWaitMax = 5 * time.Minute
-)
-
-// awaitAnswer returns when a follower answers a heartbeat, or when the answer is no longer
-// needed. The append itself is not repeated: the library makes a new one.
-func (t *transport) awaitAnswer(e wire.Envelope, term uint64) {
-	beat := EncodeAppend(e, &raft.AppendEntriesRequest{Term: term})
-	began := time.Now()
-	for wait := answerWaitFirst; time.Since(began) < answerWaitMax; wait = min(max(2*wait, answerWaitFirst), t.Heartbeat/4) {
-		if !t.pause(wait) || !t.leads(term) {
-			return
-		}
-		timeout := t.Heartbeat/4 + wire.Allowance(t.Mesh, e.To.Node) + t.Lateness(e.To.Node)
-		if _, err := t.call(peer.MethodAppendEntries, e.To, beat, timeout); err == nil {
-			return
-		}
-		if waited := time.Since(began); waited >= t.Heartbeat && t.Beats.allowSleep() {
-			t.sleep(wire.Beat{Envelope: e, Term: term}, nil, time.After(answerWaitMax-waited))
-			wait = 0
-		}
-	}
 }
 
 // pause reports false if the instance stops meanwhile.
@@ -287,7 +239,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, m *r
 	}
 	newer, err := t.Replica.SendSnapshot(inst, e.To, Snapshot{Term: m.Term, LastIndex: m.LastLogIndex, LastTerm: m.LastLogTerm, Data: data})
 	if err != nil {
-		t.awaitAnswer(e, m.Term) // as after an append
+		t.awaitAnswer(e, &raft.AppendEntriesRequest{Term: m.Term}) // as after an append
 		return err
 	}
 	*resp = raft.InstallSnapshotResponse{Term: cmp.Or(newer, m.Term), Success: newer == 0}
@@ -314,4 +266,12 @@ func (i *Instance) Call(m peer.Method, to kv.ServerID, req []byte, timeout time.
 // Send is Call for callers that do not wait.
 func (i *Instance) Send(m peer.Method, to kv.ServerID, req []byte, timeout time.Duration, done func([]byte, error)) {
 	i.transport.send(m, to, req, timeout, done)
+}
+
+// LastReplicated returns when entries last made progress towards a follower, or a follower refused some.
+func (i *Instance) LastReplicated() time.Time {
+	if at := i.transport.replicated.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
 }

@@ -15,6 +15,14 @@ func RoundTrip(mesh peer.Mesh, node kv.NodeID) (d time.Duration) {
 	return d
 }
 
+// Answers reports whether a node is known to answer pings.
+func Answers(mesh peer.Mesh, node kv.NodeID) (answers bool) {
+	if relay, ok := mesh.(*peer.Relay); ok {
+		_, answers = relay.RoundTrip(node)
+	}
+	return answers
+}
+
 // Farthest returns the longest measured round trip to any node.
 func Farthest(mesh peer.Mesh) time.Duration {
 	if relay, ok := mesh.(*peer.Relay); ok {
