@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/quorate-db/quorate/internal/spool"
 )
 
 // Bounds of labels (M1). Values beyond them are counted under "other".
@@ -67,6 +69,10 @@ func New(o Options) *Metrics {
 	r.register(
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "quorate_stderr_lines_dropped_total",
+			Help: "Log lines that were dropped, because standard error did not accept them.",
+		}, func() float64 { return float64(spool.Dropped()) }),
 	)
 	r.gauge("quorate_build_info", "Always 1; the labels describe the binary.", "release", "go").
 		WithLabelValues(o.Release, runtime.Version()).Set(1)

@@ -64,7 +64,8 @@ longer than the setting history, it begins again with all keys.`,
 				if !follow {
 					return f.backup(cmd, c, t, to, backup.Retention(keep))
 				}
-				log := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), time.Now().Format(time.DateTime), text) }
+				messages := spoolMessages(cmd)
+				log := func(text string) { fmt.Fprintln(messages, time.Now().Format(time.DateTime), text) }
 				err := backup.Follow(cmd.Context(), c, t, backup.Following{BaseEvery: baseEvery, Keep: backup.Retention(keep), Recipients: to, Log: log})
 				if cmd.Context().Err() != nil {
 					return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate-db/quorate/internal/devcluster"
 	"github.com/quorate-db/quorate/internal/server"
+	"github.com/quorate-db/quorate/internal/spool"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -60,7 +61,9 @@ need tokens: the root token is printed once and stored in the data directory.`,
 				return err
 			}
 			o.ServeArgs = settings.args
-			return devcluster.Run(cmd.Context(), o, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			stdout := spool.Start(cmd.OutOrStdout())
+			defer stdout.Close()
+			return devcluster.Run(cmd.Context(), o, stdout, spoolMessages(cmd))
 		},
 	}
 	f := cmd.Flags()

@@ -64,6 +64,7 @@ because the pod is about to go. --endpoint is this node's own address.`,
 }
 
 func (p *podStart) run(cmd *cobra.Command, args []string) error {
+	spoolMessages(cmd)
 	zone, err := p.zone(cmd.Context())
 	if err != nil {
 		return fmt.Errorf("find this pod's zone: %w", err)

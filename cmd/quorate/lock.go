@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -35,6 +36,8 @@ type lockFlags struct {
 	opts   client.LockOptions
 	value  string
 	grace  time.Duration
+
+	jobStderr io.Writer // the stream itself: none of the job's output may be dropped
 }
 
 func lockCommand(env lookupEnv) *cobra.Command {
@@ -112,6 +115,9 @@ func (l *lockFlags) complete(cmd *cobra.Command) error {
 
 // run runs a command under a lock.
 func (l *lockFlags) run(cmd *cobra.Command, c *client.Client, key string, args []string) error {
+	l.jobStderr = cmd.ErrOrStderr()
+	spoolMessages(cmd) // a message that cannot be written must not hold up the renewals
+
 	// A signal ends the wait for the lock, but not its renewals: the job keeps the lock while it stops.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(cmd.Context()))
 	defer cancel()
@@ -127,10 +133,8 @@ func (l *lockFlags) run(cmd *cobra.Command, c *client.Client, key string, args [
 	if err != nil {
 		return err
 	}
-	signals, brokenPipes := make(chan os.Signal, 1), make(chan os.Signal, 1)
+	signals := make(chan os.Signal, 1)
 	job.Notify(signals)
-	signal.Notify(brokenPipes, syscall.SIGPIPE) // a message that cannot be written must not end the renewals
-	defer signal.Stop(brokenPipes)
 	broken, stopWatching := watchLock(ctx, c, key, lock.Version())
 	result, err := l.runJob(cmd, lock, args, signals, broken)
 	stopWatching()
@@ -179,7 +183,7 @@ func (l *lockFlags) runJob(cmd *cobra.Command, lock *client.Lock, args []string,
 	deadline := lock.Deadline().Add(-l.margin())
 	j, err := job.Start(job.Command{
 		Args: args, Env: append(os.Environ(), fenceVariable+"="+client.Fence(lock.Context())),
-		Stdin: cmd.InOrStdin(), Stdout: cmd.OutOrStdout(), Stderr: cmd.ErrOrStderr(),
+		Stdin: cmd.InOrStdin(), Stdout: cmd.OutOrStdout(), Stderr: l.jobStderr,
 		Grace: l.grace, Notice: l.notice(), Deadline: deadline,
 	})
 	if err != nil {

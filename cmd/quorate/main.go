@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"strings"
 	"syscall"
+
+	"github.com/quorate-db/quorate/internal/etcdapi"
 )
 
 // release is the version of this binary; the linker sets it.
@@ -22,6 +24,7 @@ func main() {
 	if !strings.Contains(os.Getenv("GODEBUG"), "memprofilerate=") {
 		runtime.MemProfileRate = heapSampleBytes
 	}
+	etcdapi.UseStandardLog()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// After the first signal, a second one kills the process in case stopping takes too long.
 	context.AfterFunc(ctx, stop)

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/spool"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -56,6 +57,10 @@ func run(ctx context.Context, args []string, std streams, env lookupEnv) int {
 func execute(ctx context.Context, root *cobra.Command, args []string, stderr io.Writer) int {
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
+	if messages, ok := cmd.ErrOrStderr().(*spool.Writer); ok {
+		defer messages.Close()
+		stderr = messages
+	}
 	if err == nil {
 		return exitOK
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorate-db/quorate/internal/server"
+	"github.com/quorate-db/quorate/internal/spool"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -123,7 +124,7 @@ settings later with 'quorate config set'.`,
 				_, err := fmt.Fprintln(out, token)
 				return err
 			}
-			return runServe(cmd.Context(), o, cmd.InOrStdin(), cmd.ErrOrStderr())
+			return runServe(cmd.Context(), o, cmd.InOrStdin(), spoolMessages(cmd))
 		},
 	}
 	f, c := cmd.Flags(), &o.config
@@ -160,11 +161,16 @@ const gcPercent = 40
 
 // runServe runs a node until ctx ends, standard input ends (if requested) or the node fails for
 // good.
-func runServe(ctx context.Context, o serveOptions, stdin io.Reader, stderr io.Writer) error {
+func runServe(ctx context.Context, o serveOptions, stdin io.Reader, stderr *spool.Writer) error {
 	log, err := newLogger(stderr, o.logFormat, o.logLevel)
 	if err != nil {
 		return usageError{err}
 	}
+	stderr.OnDropped(func(lines uint64) {
+		log.Error("log lines were dropped, because standard error did not accept them", "lines", lines)
+	})
+	slog.SetDefault(log) // for libraries, also those that use package log
+	slog.SetLogLoggerLevel(slog.LevelWarn)
 	for _, warning := range o.warnings {
 		log.Warn(warning)
 	}

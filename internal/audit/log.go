@@ -18,6 +18,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -41,7 +42,7 @@ type Entry struct {
 type line struct {
 	Seq      uint64 `json:"seq"`
 	Time     string `json:"time"`
-	Unlogged uint64 `json:"unlogged,omitempty"` // entries before this one that were too many
+	Unlogged uint64 `json:"unlogged,omitempty"` // entries before this one that were left out
 	*Entry
 	Prev string `json:"prev"`
 }
@@ -73,13 +74,15 @@ type Log struct {
 	opts   Options
 	denied *rate.Limiter
 
-	mu       sync.Mutex
-	closed   bool
-	file     *os.File // nil: closed, or turning it failed
-	size     int64
-	seq      uint64
-	prev     string
-	unlogged uint64
+	unlogged atomic.Uint64 // entries that were left out since the last line
+	stalled  atomic.Bool   // a Recorder has waited for the file in vain
+
+	mu     sync.Mutex
+	closed bool
+	file   *os.File // nil: closed, or turning it failed
+	size   int64
+	seq    uint64
+	prev   string
 }
 
 // Open opens or creates a log. It removes a last line that was cut off by a crash and continues
@@ -200,25 +203,43 @@ func (l *Log) rotate() error {
 // Record appends an entry. It survives the end of the process, and that of the machine
 // once the system has written it. After an error the log tries again with the next.
 func (l *Log) Record(e Entry) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if isDenied(e.Status) && !l.denied.AllowN(l.opts.Now(), 1) {
-		l.unlogged++
+	if !l.admit(&e) {
 		return nil
 	}
-	return l.appendLocked(&e)
+	return l.write(&e, l.opts.Now())
+}
+
+// admit reports whether an entry is within the limit on denied requests. It counts those that are not.
+func (l *Log) admit(e *Entry) bool {
+	if isDenied(e.Status) && !l.denied.AllowN(l.opts.Now(), 1) {
+		l.unlogged.Add(1)
+		return false
+	}
+	return true
+}
+
+// write appends an entry with its time, or counts it as unlogged.
+func (l *Log) write(e *Entry, at time.Time) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.appendLocked(e, at)
+	if err != nil {
+		l.unlogged.Add(1)
+	}
+	return err
 }
 
 func isDenied(status int) bool { return status == 401 || status == 403 }
 
-func (l *Log) appendLocked(e *Entry) error {
+func (l *Log) appendLocked(e *Entry, at time.Time) error {
 	if l.closed {
-		return errors.New("audit log: closed")
+		return errClosed
 	}
 	if err := l.reopen(); err != nil {
 		return fmt.Errorf("audit log: %w", err)
 	}
-	text, hash, err := encode(&line{Seq: l.seq + 1, Time: l.opts.Now().UTC().Format(time.RFC3339Nano), Unlogged: l.unlogged, Entry: e, Prev: l.prev})
+	unlogged := l.unlogged.Load()
+	text, hash, err := encode(&line{Seq: l.seq + 1, Time: at.UTC().Format(time.RFC3339Nano), Unlogged: unlogged, Entry: e, Prev: l.prev})
 	if err != nil {
 		return fmt.Errorf("audit log: %w", err)
 	}
@@ -236,7 +257,8 @@ func (l *Log) appendLocked(e *Entry) error {
 		return fmt.Errorf("audit log: %w", err)
 	}
 	l.size += int64(len(text))
-	l.seq, l.prev, l.unlogged = l.seq+1, hash, 0
+	l.seq, l.prev = l.seq+1, hash
+	l.unlogged.Add(-unlogged)
 	return nil
 }
 
@@ -278,8 +300,8 @@ func (l *Log) Close() error {
 		return nil
 	}
 	var err error
-	if l.unlogged > 0 {
-		err = l.appendLocked(&Entry{Method: "-", Route: "-", From: "-"})
+	if l.unlogged.Load() > 0 {
+		err = l.appendLocked(&Entry{Method: "-", Route: "-", From: "-"}, l.opts.Now())
 	}
 	l.closed = true
 	if l.file == nil {

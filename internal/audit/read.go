@@ -48,6 +48,9 @@ type Page struct {
 // than the page. It stops at the first entry older than q.Since. It does not hold up
 // Record while it reads. That lines follow on each other it does not check: Verifier does.
 func (l *Log) Newest(ctx context.Context, q Query) (Page, error) {
+	if l.stalled.Load() {
+		return Page{}, errStalled
+	}
 	files, err := l.files()
 	defer func() {
 		for _, f := range files {

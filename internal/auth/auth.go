@@ -40,7 +40,7 @@ type Options struct {
 type Service struct {
 	o       Options
 	tokens  *Tokens
-	log     *audit.Log
+	log     *audit.Recorder
 	failing atomic.Bool // the last line could not be written
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
@@ -56,7 +56,7 @@ func Start(o Options) (*Service, error) {
 	o.AuditLogs.log.Store(log)
 
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &Service{o: o, log: log, cancel: cancel}
+	s := &Service{o: o, log: audit.StartRecorder(log), cancel: cancel}
 	s.tokens = &Tokens{state: o.Meta.State, catchUp: o.CatchUp, steady: o.Steady, start: o.Steady()}
 	s.wg.Go(func() { s.tokens.follow(ctx) })
 	b := &bootstrap{
@@ -82,7 +82,7 @@ func (s *Service) Record(e audit.Entry) {
 	e.Node = s.o.Self.String()
 	err := s.log.Record(e)
 	if was := s.failing.Swap(err != nil); err != nil && !was {
-		s.o.Log.Error("cannot write the audit log; requests are not audited", "err", err)
+		s.o.Log.Error("cannot write the audit log; requests may go unaudited", "err", err)
 	}
 }
 

@@ -68,7 +68,7 @@ func (b *bootstrap) run(ctx context.Context) {
 
 func (b *bootstrap) step(ctx context.Context) (done bool, err error) {
 	if b.tokens().Bootstrapped() {
-		return b.finish()
+		return b.finish(ctx)
 	}
 	if !b.leads() {
 		if b.waited++; b.waited > bootstrapPatience {
@@ -116,13 +116,13 @@ func (b *bootstrap) read() (string, error) {
 }
 
 // finish shows the pending token if the cluster accepted it, and deletes its file.
-func (b *bootstrap) finish() (done bool, err error) {
+func (b *bootstrap) finish(ctx context.Context) (done bool, err error) {
 	text, err := b.read()
 	if err != nil || text == "" {
 		return err == nil, err
 	}
 	if id, _, ok := access.Parse(text); ok && b.tokens().Has(id) {
-		if err := b.delivery.deliver(text); err != nil {
+		if err := b.delivery.deliver(ctx, text); err != nil {
 			return false, err
 		}
 		b.log.Info("created this cluster's root token; it is shown only once", "token_id", id, "file", b.delivery.File)
@@ -140,7 +140,19 @@ type Delivery struct {
 var errNoPlace = errors.New("no terminal to show the root token on: set --root-token-file")
 
 // deliver writes the first token to its file, or shows it to the operator who started the node.
-func (a *Delivery) deliver(token string) error {
+// A write that hangs cannot be interrupted, so deliver abandons it when ctx ends. The token then stays pending.
+func (a *Delivery) deliver(ctx context.Context, token string) error {
+	written := make(chan error, 1)
+	go func() { written <- a.write(token) }()
+	select {
+	case err := <-written:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (a *Delivery) write(token string) error {
 	switch {
 	case a.File != "":
 		if err := atomicfile.Write(a.File, []byte(token+"\n")); err != nil {

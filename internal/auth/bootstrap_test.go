@@ -127,7 +127,7 @@ func TestTwoNodesMakeOneRootToken(t *testing.T) {
 func TestRootTokenFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "root")
 	a := Delivery{File: path}
-	if err := a.deliver("qrt_x"); err != nil {
+	if err := a.deliver(t.Context(), "qrt_x"); err != nil {
 		t.Fatal(err)
 	}
 	info, err := os.Stat(path)
@@ -135,10 +135,10 @@ func TestRootTokenFile(t *testing.T) {
 		t.Errorf("%q, %v, %v", text, info, err)
 	}
 	a.File = filepath.Join(t.TempDir(), "none", "root")
-	if err := a.deliver("qrt_x"); err == nil {
+	if err := a.deliver(t.Context(), "qrt_x"); err == nil {
 		t.Error("written to nowhere")
 	}
-	if err := (&Delivery{}).deliver("qrt_x"); !errors.Is(err, errNoPlace) {
+	if err := (&Delivery{}).deliver(t.Context(), "qrt_x"); !errors.Is(err, errNoPlace) {
 		t.Error(err)
 	}
 }

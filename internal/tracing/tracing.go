@@ -17,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/go-logr/logr"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
@@ -53,6 +54,7 @@ func Start(ctx context.Context, o Options) (*Tracer, error) {
 	if on, err := wanted(os.Getenv); !on {
 		return nil, err
 	}
+	otel.SetLogger(logr.FromSlogHandler(o.Logger.Handler())) // its default writes to standard error, which may block
 	seldom := &rate.Sometimes{Interval: time.Minute}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		seldom.Do(func() { o.Logger.Warn("cannot export traces", "err", err) })
