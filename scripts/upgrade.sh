@@ -4,9 +4,9 @@
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 
-releases=(9119e87 7bc3e86 5f3f477) # the oldest first
-# Constants that name the newest of their kind, and limits that have risen.
-may_change='^- \./kv\.(EntryFormat|LevelNewest|NestingMax): value changed'
+releases=(9119e87 7bc3e86 5f3f477 2b6fa54) # the oldest first
+# Constants that name the newest of their kind.
+may_change='^- \./kv\.(EntryFormat|LevelNewest): value changed'
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

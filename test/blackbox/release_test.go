@@ -27,7 +27,7 @@ import (
 const firstRelease = "9119e87"
 
 // rolling has the releases that may run beside this one, with their levels.
-var rolling = map[string]kv.Level{"7bc3e86": kv.Level2, "5f3f477": kv.Level3}
+var rolling = map[string]kv.Level{"7bc3e86": kv.Level2, "5f3f477": kv.Level3, "2b6fa54": kv.Level4}
 
 // mixed is a cluster whose nodes may run different binaries.
 type mixed struct {

@@ -38,6 +38,7 @@ import (
 func TestFixturesOpen(t *testing.T) {
 	for name, level := range map[string]kv.Level{
 		"format1": kv.LevelNewest, "format2": kv.Level2, "format3": kv.Level3, "format3-segments": kv.Level3, "format3-keyspaces": kv.Level3,
+		"format4": kv.Level4,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

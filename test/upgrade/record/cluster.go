@@ -199,12 +199,33 @@ func (r *recorder) fillKeyspace() {
 	}
 	r.call("POST", "/v1/keyspaces/"+upgrade.KeyspaceName+"/leases/1/renew", "", nil)
 	r.call("DELETE", "/v1/keyspaces/"+upgrade.KeyspaceName+"/leases/3", "", nil)
+	if r.has("quorate slow") {
+		r.fillLevel4()
+	}
 	r.until(func(ctx context.Context) (err error) {
 		if r.fixture.Rules, err = r.client.Rules(ctx); err == nil {
 			r.fixture.Keyspace, err = upgrade.DumpKeyspace(ctx, r.client)
 		}
 		return err
 	})
+}
+
+// fillLevel4 stores the settings of level 4, a large quota, and the lease of a token that is limited to a prefix.
+func (r *recorder) fillLevel4() {
+	const keyspace = "/v1/keyspaces/" + upgrade.KeyspaceName
+	r.call("PATCH", "/v1/config", `{"grow_bytes":4294967296,"slow_threshold":"750ms"}`, nil)
+	r.call("PUT", keyspace, `{"quota_bytes":17179869184}`, nil)
+	var limited struct{ Token string }
+	r.call("POST", "/v1/tokens", `{"name":"limited","grants":[{"role":"writer","prefix":"`+upgrade.KeyspaceName+`/own/"}]}`, &limited)
+	var lease struct{ ID json.Number }
+	r.until(func(ctx context.Context) error {
+		grant := upgrade.Request{Method: "POST", Target: keyspace + "/leases?ttl=" + century.String()}
+		body, err := grant.Send(ctx, r.nodes.Endpoint(2), limited.Token)
+		return errors.Join(err, json.Unmarshal(body, &lease))
+	})
+	id, err := lease.ID.Int64()
+	r.err = errors.Join(r.err, err)
+	r.put(upgrade.KeyspaceName+"/own/key", "v", client.PutOptions{Lease: id})
 }
 
 // backUp writes a base, and an archive of the changes after it.
