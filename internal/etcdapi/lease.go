@@ -132,24 +132,21 @@ const (
 	stepLeases = 4 * kv.OpsMax
 	// repeatsWithin is how soon after a round the next one has to begin for its requests to count as repeats.
 	repeatsWithin = 50 * time.Millisecond
+	// listedPerRequest bounds the leases that are read to save one renewal.
+	listedPerRequest = 4
 )
 
 // renew renews leases, and sends a response for each id. One that fails does not keep the others from being
 // answered.
-//
-// Clients repeat all requests of a round that takes long. Renewing those again would double the work just
-// when the node is busy, so they are answered with the time that is left.
 func (k *leaseRenewer) renew(ids []int64) (failure error) {
-	last, renewed := k.last, map[int64]renewal{}
-	if k.last = (round{}); time.Since(last.ended) > repeatsWithin {
-		last = round{}
-	}
+	repeatable, renewed := k.repeatable(len(ids)), map[int64]renewal{}
+	k.last = round{}
 	for len(ids) > 0 {
 		var step []int64
 		n := 0
 		for ; n < len(ids) && len(step) < stepLeases; n++ {
 			if _, known := renewed[ids[n]]; !known {
-				r, ok := last.renewed[ids[n]].repeated()
+				r, ok := repeatable[ids[n]].repeated()
 				if renewed[ids[n]] = r; !ok {
 					step = append(step, ids[n])
 				}
@@ -173,6 +170,31 @@ func (k *leaseRenewer) renew(ids []int64) (failure error) {
 		k.last = round{renewed, time.Now()}
 	}
 	return failure
+}
+
+// repeatable returns the renewals of the last round that may answer a number of new requests.
+//
+// Clients repeat all requests of a round that takes long. Renewing those again would double the work just
+// when the node is busy, so they are answered with the time that is left. A lease may have been revoked
+// meanwhile, so a linearizable read has to show that it still exists.
+func (k *leaseRenewer) repeatable(requests int) map[int64]renewal {
+	if time.Since(k.last.ended) > repeatsWithin || requests*listedPerRequest < len(k.last.renewed) {
+		return nil
+	}
+	k.Renew()
+	defer k.DropRange()
+	leases, served, err := k.leases(&kvpb.LeaseQuery{Limit: uint32(requests * listedPerRequest)})
+	if err != nil { // a token that is limited to a prefix may not list them
+		return nil
+	}
+	alive := map[int64]renewal{}
+	for _, l := range leases {
+		if r := k.last.renewed[l.Id]; r.ttl == l.TtlMs/1000 { // otherwise the id is that of a new lease
+			r.revision = served.Keyspace.GetRevision()
+			alive[l.Id] = r
+		}
+	}
+	return alive
 }
 
 // step renews some leases, and notes the outcomes.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"testing"
 	"time"
 
@@ -90,10 +91,20 @@ func TestRepeatsOfALargeRoundGetTheTimeThatIsLeft(t *testing.T) {
 			first := k.last.renewed[1]
 			first.sent = time.Now().Add(-c.took)
 			k.last.renewed[1], k.last.ended = first, time.Now().Add(time.Hour)
-			must(t, k.renew([]int64{c.id}))
+			must(t, k.renew(slices.Repeat([]int64{c.id}, kv.OpsMax)))
 			if logged := r.commands.Load() > before; logged == c.repeated || c.repeated != (ttl <= 50) || ttl == 0 {
 				t.Errorf("%+v: TTL %d, logged: %t", c, ttl, logged)
 			}
+		}
+		for _, requests := range []int{1, kv.OpsMax} {
+			must(t, k.renew(many))
+			k.last.ended = time.Now().Add(time.Hour)
+			must(t, second(r.leases.LeaseRevoke(r.ctx, &pb.LeaseRevokeRequest{ID: 1})))
+			must(t, k.renew(slices.Repeat([]int64{1}, requests)))
+			if ttl != 0 {
+				t.Errorf("%d requests for a revoked lease: TTL %d", requests, ttl)
+			}
+			r.grant(1)
 		}
 		return nil
 	}))
