@@ -120,7 +120,9 @@ func (i *imageStream) arrived(n, total int64) {
 	}
 	protected := s.streams[i]
 	s.mu.Unlock()
-	if protected && r.record.Kind == Durable {
+	if !protected {
+		s.throttle.sentInVain()
+	} else if r.record.Kind == Durable {
 		s.throttle.sent(n, total, r.store.size.total(), r.host.logs.transferRoom())
 	}
 }

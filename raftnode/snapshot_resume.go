@@ -150,8 +150,8 @@ func (s *snapshots) apply(entries []kv.Entry) ([]kv.EntryResult, error) {
 	return append(results, rest...), err
 }
 
-// tendKept announces the kept image, or drops it when no transfer will continue with it. The host calls
-// it every tick.
+// tendKept announces the kept image, or drops it when no transfer will continue with it or the disk
+// needs its space. The host calls it every tick.
 func (s *snapshots) tendKept() {
 	s.mu.Lock()
 	kept, streams := s.kept, len(s.streams)
@@ -161,8 +161,12 @@ func (s *snapshots) tendKept() {
 	}
 	r, index := s.r, kept.image.applied.Index
 	inst, term, leads := r.leading()
+	// Attempts to reach a receiver that is down open streams too.
+	idle := streams == 0 || time.Since(kept.progress) > keepEvery
+	wantsSpace := r.host.opts.Scale.Resume.WantsSpace
 	switch {
-	case !leads && time.Since(kept.announced) > keepLease,
+	case idle && wantsSpace != nil && wantsSpace(),
+		!leads && time.Since(kept.announced) > keepLease,
 		leads && streams == 0 && (time.Since(kept.progress) > followerWait || !r.followers.anyBelow(r.others(), term, index) ||
 			kept.image.applied.ConfigIndex != r.machine.Applied().ConfigIndex):
 		s.dropKept(kept.image)

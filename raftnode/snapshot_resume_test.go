@@ -147,3 +147,32 @@ func (shortImage) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write([]byte("short"))
 	return int64(n), err
 }
+
+func TestKeptImagesGiveWayWhenSpaceIsWanted(t *testing.T) {
+	var wanted atomic.Bool
+	bubbleWith(t, 3, Durable, func(o *Options) {
+		o.SnapshotRate = rate.NewLimiter(4*snapshotChunkBytes, snapshotChunkBytes)
+		o.Scale.Resume = staging.Resume{
+			Large:      func(kv.ShardID) bool { return true },
+			Checkpoint: func(kv.ShardID) (staging.Checkpoint, bool) { return staging.Checkpoint{}, false },
+			WantsSpace: wanted.Load,
+		}
+	}, func(c *testCluster) {
+		l := c.leader()
+		slow := c.leaveBehindKeeping(l, 1)
+		c.mustPut(l, "k", "in the log")
+		c.net.Heal()
+		c.until("a part has arrived", time.Minute, func() bool { return c.replica(slow).received.Load() > 2*snapshotChunkBytes })
+		c.net.Isolate(slow, true)
+		c.mustPut(l, "k", "after the image")
+		pause(2 * keepLease)
+		other, index := c.replica(6-l.id.Node-slow), l.snaps.needed()
+		if index >= l.machine.Applied().Index || other.snaps.needed() != index {
+			t.Fatalf("with room, images at %d and %d are kept", index, other.snaps.needed())
+		}
+		wanted.Store(true)
+		c.until("the images are closed", time.Minute, func() bool { return l.snaps.needed() > index && other.snaps.needed() > index })
+		c.net.Heal()
+		c.converged()
+	})
+}

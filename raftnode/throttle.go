@@ -10,9 +10,11 @@ import (
 const (
 	throttlePoll = 2 * time.Millisecond
 	// throttleMax bounds the delay of one entry. It doubles each time that the log outgrows its budget
-	// nevertheless, up to throttleDoublings times.
+	// nevertheless, up to throttleDoublings times. That is forgotten when no follower has been rebuilt
+	// for throttleForget.
 	throttleMax       = 500 * time.Millisecond
 	throttleDoublings = 3
+	throttleForget    = time.Minute
 	// throttleStall ends the delays for a follower that makes no progress.
 	throttleStall = 2 * time.Second
 	// throttleBurst bounds the credit that writes can save up.
@@ -29,6 +31,7 @@ type throttle struct {
 	mu       sync.Mutex
 	credit   int64 // bytes; negative after a large entry
 	earned   time.Time
+	active   time.Time // when a follower that is being rebuilt last made progress
 	overruns int
 }
 
@@ -45,6 +48,10 @@ func (t *throttle) caughtUp(n, log, room int64) { t.earn(n/2, log > room/2) }
 func (t *throttle) earn(credit int64, tight bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if time.Since(t.active) > throttleForget {
+		t.overruns = 0
+	}
+	t.active = time.Now()
 	if !t.on.Swap(tight) {
 		t.credit = 0
 	}
@@ -56,6 +63,14 @@ func (t *throttle) overrun() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.overruns = min(t.overruns+1, throttleDoublings)
+	t.active = time.Now()
+}
+
+// sentInVain records the progress of a transfer whose log was truncated. Another one will follow it.
+func (t *throttle) sentInVain() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.active = time.Now()
 }
 
 // wait returns when the next entry may be proposed.

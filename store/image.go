@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -180,6 +182,21 @@ func (o *openImages) remove(im *image) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.all, im)
+}
+
+// list returns the images.
+func (o *openImages) list() []*image {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Collect(maps.Keys(o.all))
+}
+
+// has reports whether an image is still open.
+func (o *openImages) has(im *image) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	_, open := o.all[im]
+	return open
 }
 
 // touch reports whether an image may have keys in [start, end).

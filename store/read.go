@@ -140,7 +140,7 @@ func (v view) refuse(req *kvpb.ReadRequest, at kv.Version, resp *kvpb.ReadRespon
 	case kv.Version(req.MinVersion) > v.settled():
 		resp.Status = kvpb.Status_STATUS_NOT_READY
 		resp.Detail = fmt.Sprintf("version %d is not applied yet", req.MinVersion)
-	case at < v.floors.horizon:
+	case at < v.oldestReadable():
 		resp.Status = kvpb.Status_STATUS_VERSION_TOO_OLD
 		resp.Detail = fmt.Sprintf("versions below %d were collected", v.floors.horizon)
 	case len(req.Gets) > kv.OpsMax:

@@ -28,6 +28,12 @@ const (
 	// and value, and what a remembered request takes.
 	recordOverheadBytes = 24
 	requestBytes        = 128
+	// A collected tombstone takes little space, but slows every walk over its range until it is compacted. From
+	// tombstonesMin on, each counts as tombstoneBytes of waste. The compaction waits until a round has added less
+	// than 1/tombstonesSettled of them.
+	tombstonesMin     = 2048
+	tombstoneBytes    = 1 << 10
+	tombstonesSettled = 10
 	// sweepsEnded is how long after a replica's last collection of versions none is expected.
 	sweepsEnded = 10 * time.Second
 	// reclaimSpell is after how long Reclaim begins no further region, so that the figures stay fresh.
@@ -39,6 +45,7 @@ const (
 type churn struct {
 	superseded int64 // that became history
 	swept      int64 // that were collected
+	tombstones int64 // how many of those were collected
 }
 
 // Usage is what the data of all replicas of a node consists of, in bytes.
@@ -56,6 +63,11 @@ type Reclaimer struct {
 	accounts map[*Replica]*spaceAccount
 	regions  []region         // as of the last Measure
 	left     map[string]int64 // by the start of a region without records: the excess that compaction left
+
+	// An open image keeps compactions from freeing data, in all shards. Such compactions are repeated once
+	// the images in pinning are closed.
+	pinning []*image
+	pinned  map[string]bool // the keys of left that this applies to
 }
 
 // spaceAccount is what a Reclaimer knows of a replica's range while the range and its spaces stay the same.
@@ -63,14 +75,20 @@ type spaceAccount struct {
 	generation, space uint64
 	history           int64 // the bytes of history when the churn was zero
 	freed             int64 // the churn's swept bytes whose space is free
+	tried             int64 // the same, with those that were compacted while an image was open
 	swept             int64 // the churn's swept bytes at the last Measure
 	sweptAt           time.Time
+
+	// The churn's tombstones, as in freed, tried and swept.
+	tombstones struct{ freed, tried, swept int64 }
 }
 
 // region is a part of the database that is compacted as a whole.
 type region struct {
 	spans       []span
 	disk, waste int64
+	pinned      int64         // further waste, which images keep
+	tombstones  int64         // that are worth a compaction
 	account     *spaceAccount // nil if the region holds no replica's records
 	expected    int64         // its size without waste
 }
@@ -79,7 +97,7 @@ type span struct{ lower, upper []byte }
 
 // NewReclaimer returns a Reclaimer for db.
 func NewReclaimer(db *DB) *Reclaimer {
-	return &Reclaimer{db: db, accounts: map[*Replica]*spaceAccount{}, left: map[string]int64{}}
+	return &Reclaimer{db: db, accounts: map[*Replica]*spaceAccount{}, left: map[string]int64{}, pinned: map[string]bool{}}
 }
 
 // Measure returns the current usage. After a replica was opened or has changed its range, Measure
@@ -93,6 +111,7 @@ func (c *Reclaimer) Measure(ctx context.Context) (Usage, error) {
 	replicas := slices.Collect(maps.Values(c.db.replicas))
 	c.db.mu.Unlock()
 	maps.DeleteFunc(c.accounts, func(r *Replica, _ *spaceAccount) bool { return !slices.Contains(replicas, r) })
+	c.retryPinned()
 
 	var u Usage
 	var errs []error // a damaged replica must not keep the space of others from being freed
@@ -104,9 +123,24 @@ func (c *Reclaimer) Measure(ctx context.Context) (Usage, error) {
 	}
 	errs = append(errs, c.measureRest())
 	for _, g := range c.regions {
-		u.Reclaimable += g.waste
+		u.Reclaimable += g.waste + g.pinned
 	}
 	return u, errors.Join(errs...)
+}
+
+// retryPinned makes the waste that images have kept due again, once those images are closed.
+func (c *Reclaimer) retryPinned() {
+	if len(c.pinning) == 0 || slices.ContainsFunc(c.pinning, c.db.images.has) {
+		return
+	}
+	for _, a := range c.accounts {
+		a.tried, a.tombstones.tried = a.freed, a.tombstones.freed
+	}
+	for start := range c.pinned {
+		delete(c.left, start)
+	}
+	c.pinning = nil
+	clear(c.pinned)
 }
 
 // measureReplica adds a replica's records to the usage and to the regions.
@@ -135,20 +169,35 @@ func (c *Reclaimer) measureReplica(ctx context.Context, r *Replica, u *Usage) (e
 	excess := max(g.disk-g.expected, 0)
 	if fresh { // what was swept earlier shows only as excess
 		a.freed = st.churn.swept - excess
+		a.tried = a.freed
 	}
 	if a.swept != st.churn.swept {
 		a.swept, a.sweptAt = st.churn.swept, time.Now()
 	}
-	// The share of swept bytes is too high if compactions have freed some of them, as they do while
-	// writes go on. The excess is too low if the data compresses well.
-	if swept := a.swept - a.freed; swept > 0 {
-		g.waste = int64(float64(g.disk) * float64(swept) / float64(swept+g.expected))
-		if time.Since(a.sweptAt) < sweepsEnded {
-			g.waste = min(g.waste, excess)
-		}
+	g.waste = g.wasteOf(a.swept - a.tried)
+	g.pinned = g.wasteOf(a.swept-a.freed) - g.waste
+
+	pending, added := st.churn.tombstones-a.tombstones.tried, st.churn.tombstones-a.tombstones.swept
+	if pending >= tombstonesMin && added < pending/tombstonesSettled {
+		g.tombstones = pending
 	}
+	a.tombstones.swept = st.churn.tombstones
 	c.regions = append(c.regions, g)
 	return nil
+}
+
+// wasteOf estimates the disk space that swept bytes take in a replica's region. Their share is too high if
+// compactions have freed some of them, as they do while writes go on. The excess is too low if the data
+// compresses well.
+func (g *region) wasteOf(swept int64) int64 {
+	if swept <= 0 {
+		return 0
+	}
+	share := int64(float64(g.disk) * float64(swept) / float64(swept+g.expected))
+	if time.Since(g.account.sweptAt) < sweepsEnded {
+		return min(share, max(g.disk-g.expected, 0))
+	}
+	return share
 }
 
 // openAccount adds up a replica's history, and returns the state that it read. It returns nil if a
@@ -210,6 +259,9 @@ func (c *Reclaimer) measureRest() error {
 		start, excess := string(g.spans[0].lower), max(g.disk-g.expected, 0)
 		left[start] = min(c.left[start], excess)
 		g.waste = excess - left[start]
+		if c.pinned[start] {
+			g.pinned = left[start]
+		}
 		c.regions = append(c.regions, g)
 	}
 	c.left = left
@@ -276,10 +328,15 @@ func (c *Reclaimer) Reclaim(ctx context.Context, urgent bool) (bool, error) {
 	if urgent {
 		share, least = wasteShareUrgent, wasteBytesMin
 	}
-	due := slices.DeleteFunc(c.regions, func(g region) bool { return g.waste < max(g.disk/share, wasteBytesMin) })
+	due := slices.DeleteFunc(c.regions, func(g region) bool {
+		return g.waste+g.tombstones*tombstoneBytes < max(g.disk/share, wasteBytesMin)
+	})
 	c.regions = nil
 	for _, g := range due {
 		least -= g.waste
+		if g.tombstones > 0 {
+			least = 0
+		}
 	}
 	compactor, ok := c.db.eng.(engine.Compactor)
 	if least > 0 || !ok {
@@ -303,17 +360,28 @@ func (c *Reclaimer) Reclaim(ctx context.Context, urgent bool) (bool, error) {
 }
 
 func (c *Reclaimer) compact(ctx context.Context, compactor engine.Compactor, g region) error {
+	images := c.db.images.list()
+	if len(c.pinning) == 0 {
+		c.pinning = images
+	}
 	for _, s := range g.spans {
 		if err := compactor.Compact(ctx, s.lower, s.upper); err != nil {
 			return err
 		}
 	}
-	if g.account != nil {
-		g.account.freed = g.account.swept
+	if a := g.account; a != nil {
+		a.tried, a.tombstones.tried = a.swept, a.tombstones.swept
+		if len(images) == 0 {
+			a.freed, a.tombstones.freed = a.swept, a.tombstones.swept
+		}
 		return nil
 	}
 	disk, err := c.diskBytes(g.spans)
-	c.left[string(g.spans[0].lower)] = max(disk-g.expected, 0)
+	start := string(g.spans[0].lower)
+	c.left[start] = max(disk-g.expected, 0)
+	if len(images) > 0 {
+		c.pinned[start] = true
+	}
 	return err
 }
 

@@ -286,3 +286,64 @@ func TestHeadOfAQueue(t *testing.T) {
 		mustClose(t, db)
 	}
 }
+
+// TestSpaceReturnsAfterAnImage: space that an image keeps is reported, and is freed once the image is closed.
+func TestSpaceReturnsAfterAnImage(t *testing.T) {
+	for _, smallKeys := range []int{0, 30} { // between two large values
+		synctest.Test(t, func(t *testing.T) {
+			const values, valueBytes = 64, 64 << 10
+			db := mustOpen(t, engine.NewMemFS())
+			defer mustClose(t, db)
+			r, log, c, rng := mustReplica(t, db), newLog(), NewReclaimer(db), rand.New(rand.NewPCG(1, 1))
+			mustApply(t, r, log.startTerm())
+			var deletes []*kvpb.Op
+			for i := range values {
+				puts := []*kvpb.Op{put(fmt.Sprint("k", i), noise(rng, valueBytes))}
+				for j := range smallKeys {
+					puts = append(puts, put(fmt.Sprint("k", i, "/", j), "v"))
+				}
+				mustApply(t, r, log.entry(write(then(puts...))))
+				deletes = append(deletes, del(fmt.Sprint("k", i)))
+			}
+			check(t, db.Flush())
+			mustMeasure(t, c)
+			im, err := r.Image()
+			check(t, err)
+			mustApply(t, r, log.entry(write(then(deletes...))))
+			sweepAll(t, r, log)
+			reclaimAll(t, c)
+			if u := mustMeasure(t, c); u.Reclaimable < values*valueBytes*9/10 {
+				t.Errorf("%d small keys, with the image: %+v", smallKeys, u)
+			}
+			check(t, im.Close())
+			if left := reclaimAll(t, c); left > values*valueBytes/4 {
+				t.Errorf("%d small keys: %d bytes are left", smallKeys, left)
+			}
+		})
+	}
+}
+
+// TestCollectedTombstonesAreCompacted: they are too small to count as waste, but each costs a walk some steps.
+func TestCollectedTombstonesAreCompacted(t *testing.T) {
+	db := mustOpen(t, engine.NewMemFS())
+	defer mustClose(t, db)
+	r, log, c := mustReplica(t, db), newLog(), NewReclaimer(db)
+	mustApply(t, r, log.startTerm())
+	for i := range tombstonesMin {
+		key := fmt.Sprint("k", i)
+		mustApply(t, r, log.entry(write(then(put(key, "v")))), log.entry(write(then(del(key)))))
+	}
+	sweepAll(t, r, log)
+	for round, want := range []bool{false, true, false} { // the first round waits for more
+		mustMeasure(t, c)
+		if worked, err := c.Reclaim(t.Context(), false); worked != want || err != nil {
+			t.Fatalf("round %d: compacted: %t, %v", round, worked, err)
+		}
+	}
+	it, err := db.eng.NewIter(r.current.Load().pieces[0].dataBounds())
+	check(t, err)
+	defer mustClose(t, it)
+	if it.First() || stepsOf(it) > 10 {
+		t.Errorf("a walk over the empty shard takes %d steps", stepsOf(it))
+	}
+}

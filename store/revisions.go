@@ -122,8 +122,9 @@ func roundHorizon(src iterSource, s *state, horizon kv.Version, limit int) (roun
 	return out, err
 }
 
-// raiseHorizon raises the horizon towards a version, and with it a keyspace's compacted revision.
-func (a *applier) raiseHorizon(to kv.Version, limit int) (more bool, err error) {
+// raiseHorizon raises the horizon towards a version, and with it a keyspace's compacted revision. With
+// passNewest, the horizon may end just above the newest revision instead of just below it.
+func (a *applier) raiseHorizon(to kv.Version, passNewest bool, limit int) (more bool, err error) {
 	r, err := roundHorizon(a.newest(), &a.st, to, limit)
 	if err != nil {
 		return false, err
@@ -133,8 +134,21 @@ func (a *applier) raiseHorizon(to kv.Version, limit int) (more bool, err error) 
 	}
 	ks := &a.st.ks
 	ks.oldest, ks.compacted = max(ks.oldest, r.revision), max(ks.compacted, r.revision)
+	if passNewest && a.st.isOpen() && r.revision == ks.revision {
+		made := r.horizon + 1
+		r.horizon = min(made+1, a.st.settled())
+	}
 	a.st.floors.horizon = max(a.st.floors.horizon, r.horizon)
 	return len(r.rows) >= limit, nil
+}
+
+// oldestReadable returns the least version at which reads are served. In a keyspace whose horizon has passed
+// a revision, that is the revision's version: sweeps collect only what was superseded by then.
+func (s *state) oldestReadable() kv.Version {
+	if s.isOpen() && s.floors.horizon > 0 {
+		return max(s.floors.horizon-1, s.floors.collected)
+	}
+	return s.floors.horizon
 }
 
 // resolve checks what a read asks of a keyspace, and sets resp.At for a read at a revision. It reports

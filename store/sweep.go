@@ -35,7 +35,7 @@ func (a *applier) sweep(args *kvpb.SweepArgs, v kv.Version) (*kvpb.Result, error
 	}
 	var more [5]bool
 	var err error
-	if more[3], err = a.raiseHorizon(min(kv.Version(args.RetainFromVersion), a.st.settled()), left); err != nil {
+	if more[3], err = a.raiseHorizon(min(kv.Version(args.RetainFromVersion), a.st.settled()), args.PassNewest, left); err != nil {
 		return nil, err
 	}
 	if more[4], err = a.sweepDropped(v, &left); err != nil {
@@ -180,6 +180,7 @@ func (a *applier) sweepVersions(left *int) (more bool, err error) {
 		if change.deleted {
 			a.kbuf = dataKey(a.kbuf[:0], space, d.key, kv.Version(d.n))
 			a.batch.Delete(a.kbuf)
+			a.st.churn.tombstones++
 		}
 		a.batch.Delete(d.full)
 		f.collected = max(f.collected, kv.Version(d.n))
@@ -241,6 +242,9 @@ func (r *Replica) SweepCommand(nowMs int64, p SweepPolicy) (*kvpb.Command, bool)
 		kept, err = roundHorizon(sameView{v.it}, v.state, horizon, 1)
 		if !v.isKeyspace() && v.locked == 0 && kv.VersionAt(from) > horizon {
 			kept.horizon++ // the last write is due too. This sweep takes a version, so that the next can pass it.
+		}
+		if v.isKeyspace() {
+			kept.horizon = max(kept.horizon, v.floors.horizon) // it may have passed the newest revision
 		}
 		if len(kept.rows) > 0 || first(v.indexSources(tableChanges), tableChanges, uint64(v.floors.changeFrom), uint64(kept.horizon)) {
 			any = true

@@ -38,7 +38,8 @@ type Keeper struct {
 	db      *store.DB
 	log     *slog.Logger
 
-	data atomic.Pointer[store.Usage] // as last measured
+	data   atomic.Pointer[store.Usage] // as last measured
+	others otherDisks
 
 	mu   sync.Mutex
 	full map[kv.NodeID]time.Time // when each node last said that its disk is full
@@ -64,6 +65,7 @@ func (k *Keeper) Start(host *raftnode.Host, mesh peer.Mesh, busy func() bool) {
 		k.mu.Unlock()
 		reply(nil, nil)
 	})
+	k.others.start(mesh, k.reserve.spare)
 	var ctx context.Context
 	ctx, k.cancel = context.WithCancel(context.Background())
 	reclaimer := store.NewReclaimer(k.db)

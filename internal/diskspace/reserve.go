@@ -3,6 +3,7 @@
 // A node whose disk fills up reacts in this order (kv.DiskReserve gives the size of the reserve):
 //
 //  1. Below twice the reserve it shortens its Raft logs and frees even small amounts of deleted data.
+//     It keeps nothing for convenience any more (spare.go).
 //  2. Below the reserve it refuses writes that add data (storage_full, not applied). The control
 //     plane moves its leaders and replicas to nodes with free space. Reads, deletes, expiry, elections
 //     and changes of the cluster continue.

@@ -92,7 +92,7 @@ func (w *watchStream) sendHistory() error {
 	w.Renew()
 	changes, through, err := w.readHistory(passing)
 	if isCompacted(err) {
-		return w.endCompacted()
+		return w.endCompacted(passing)
 	}
 	var events map[*watch][]*mvccpb.Event
 	if err == nil {
@@ -133,16 +133,20 @@ func (w *watchStream) readHistory(watches []*watch) (changes []*kvpb.Change, thr
 	return resp.GetChanges(), resp.GetThroughRevision(), err
 }
 
-// endCompacted ends the watches whose next changes were compacted.
-func (w *watchStream) endCompacted() error {
+// endCompacted ends the watches whose next changes were compacted, after a read for some of them has failed.
+func (w *watchStream) endCompacted(failed []*watch) error {
 	now, _, err := w.latestState()
 	if err != nil {
 		return nil // the next read finds out again
 	}
+	compacted := now.CompactedRevision
+	if slices.MinFunc(failed, func(a, b *watch) int { return cmp.Compare(a.next, b.next) }).next == compacted {
+		compacted++ // its state can be read, but its changes were collected (keyspaces.md, K4)
+	}
 	byID := func(a, b *watch) int { return cmp.Compare(a.WatchId, b.WatchId) }
 	for _, n := range slices.SortedFunc(maps.Keys(w.history.watches), byID) {
-		if n.next < now.CompactedRevision {
-			if err := w.end(n, now.CompactedRevision); err != nil {
+		if n.next < compacted {
+			if err := w.end(n, compacted); err != nil {
 				return err
 			}
 		}

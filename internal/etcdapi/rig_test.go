@@ -143,6 +143,8 @@ func (s *shard) ReadKeyspace(_ context.Context, _ []byte, req *kvpb.ReadRequest,
 	}
 	if resp.Reason != 0 {
 		return nil, kv.Served{}, kv.Refused(resp.Reason, kv.OutcomeNone, resp.Detail)
+	} else if resp.Status == kvpb.Status_STATUS_VERSION_TOO_OLD {
+		return nil, kv.Served{}, kv.Errorf(kv.CodeVersionTooOld, kv.OutcomeNone, "%s", resp.Detail)
 	} else if resp.Status != kvpb.Status_STATUS_OK {
 		return nil, kv.Served{}, kv.Errorf(kv.CodeInvalid, kv.OutcomeNone, "%s", resp.Detail)
 	}

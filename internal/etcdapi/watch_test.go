@@ -141,6 +141,33 @@ func TestWatchEndsAtACompaction(t *testing.T) {
 	}
 }
 
+func TestWatchEndsAtARevisionWhoseChangesWereCollected(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, gateway.Options{})
+	r.put("k", "1")
+	revision := r.put("k", "2")
+	args := &kvpb.SweepArgs{RetainFromVersion: uint64(r.leader.Applied().LastVersion), PassNewest: true}
+	for range 2 { // the horizon stays below a sweep's own version
+		r.propose(&kvpb.Command{Kind: kvpb.CommandKind_COMMAND_SWEEP, Sweep: args})
+	}
+	r.catchUp()
+	w := r.watches(r.ctx)
+	w.create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: revision})
+	if end := w.next(); !end.Canceled || end.CompactRevision != revision+1 {
+		t.Errorf("at that revision: %v", end)
+	}
+	id := w.create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: revision + 1})
+	r.put("k", "3")
+	w.progress()
+	if !slices.Equal(w.revisions[id], []int64{revision + 1}) {
+		t.Errorf("after it: %v", w.revisions)
+	}
+	got, err := r.kv.Range(r.ctx, &pb.RangeRequest{Key: []byte("k"), Revision: revision})
+	if err != nil || string(got.Kvs[0].Value) != "2" {
+		t.Errorf("its state: %v, %v", got, err)
+	}
+}
+
 func TestWatchesOutlastAnOutage(t *testing.T) {
 	t.Parallel()
 	access, texts := newTokens("k/")

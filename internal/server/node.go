@@ -176,7 +176,7 @@ func (n *Node) open(ctx context.Context) error {
 		return fmt.Errorf("peer port: %w", err)
 	}
 	n.checks.Start(n.control.Start) // a copy must not register under the original's id
-	n.shards.StartSweeps(n.router, n.history, n.Level)
+	n.shards.StartSweeps(n.router, n.history, n.Level, n.disk.Spare)
 	n.started = true
 	return nil
 }

@@ -80,6 +80,7 @@ func (n *Node) hostOptions() raftnode.Options {
 		Large:      n.isLarge,
 		ImageBytes: n.imageBytes,
 		Streams:    func() bool { return n.Level() >= kv.Level5 },
+		WantsSpace: n.disk.WantsSpace,
 		Checkpoint: staging.In(n.world.FS, n.world.FS.PathJoin(n.config.DataDir, "store")).Load,
 	}
 	return o

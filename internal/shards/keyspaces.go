@@ -39,52 +39,16 @@ func proposeToKeyspace(ctx context.Context, r *raftnode.Replica, c *kvpb.Command
 	if err != nil {
 		return nil, err
 	}
-	answer, err := r.ProposeCommand(ctx, kv.EntryCommand{Data: data, Versions: uint32(max(1, len(c.Txns))), Format: kv.EntryFormat3}, 0)
+	format := uint32(kv.EntryFormat3)
+	if c.Sweep.GetPassNewest() {
+		format = kv.EntryFormat5
+	}
+	answer, err := r.ProposeCommand(ctx, kv.EntryCommand{Data: data, Versions: uint32(max(1, len(c.Txns))), Format: format}, 0)
 	if err != nil {
 		return nil, err
 	}
 	result := &kvpb.Result{}
 	return result, proto.Unmarshal(answer, result)
-}
-
-const (
-	// historyShare is the part of its quota that a keyspace may fill with revisions that are older than
-	// the history, and that no client has compacted.
-	historyShare = 4
-	// revisionBytes is about what a revision takes beside the keys and values that it has replaced.
-	revisionBytes = 128
-)
-
-// keptHistory returns how long a shard keeps its changes, given the least history; 0 = for ever. A keyspace
-// keeps revisions until a client compacts them or they outgrow their share, because etcd's clients resume
-// a quiet watch from its last event.
-func keptHistory(m Machine, nowMs int64, least time.Duration) time.Duration {
-	k, has := m.Keyspace()
-	if least == 0 || k.GetStage() != kvpb.KeyspaceStage_STAGE_OPEN {
-		return least
-	}
-	oldest := min(has.CompactedRevision+revisionsBeyondShare(k, has), has.Revision)
-	if oldest == 0 {
-		return 0
-	}
-	made := kv.Version(m.Read(&kvpb.ReadRequest{AtRevision: oldest}).At)
-	if made == 0 {
-		return 0
-	}
-	if oldest > has.CompactedRevision {
-		made += kv.VersionAt(1) // sweeps go by milliseconds, and must get past it
-	}
-	return max(least, time.Duration(nowMs-made.Millis())*time.Millisecond)
-}
-
-// revisionsBeyondShare returns about how many revisions a keyspace has to drop to be within its share.
-func revisionsBeyondShare(k *kvpb.Keyspace, has *kvpb.KeyspaceStatus) int64 {
-	revisions := has.Revision - has.CompactedRevision + 1
-	size := has.RetainedBytes - has.LiveBytes + revisions*revisionBytes
-	if excess := size - k.QuotaBytes/historyShare; excess > 0 {
-		return excess/max(size/revisions, 1) + 1
-	}
-	return 0
 }
 
 const (

@@ -69,11 +69,14 @@ func (s *Set) Start(host *raftnode.Host, state func() *meta.State) error {
 	return s.adoptChildren()
 }
 
+// SpareSpace returns how many bytes the fullest disk of a shard's members can spare. It must not block.
+type SpareSpace func(members []kv.Member, level kv.Level) int64
+
 // StartSweeps begins to propose the commands that become due. history returns the cluster's setting
 // of that name, 0 while it is unknown.
-func (s *Set) StartSweeps(r *router.Router, history func() time.Duration, level func() kv.Level) {
+func (s *Set) StartSweeps(r *router.Router, history func() time.Duration, level func() kv.Level, spare SpareSpace) {
 	s.sweeper = newSweeper(s.host, r, history, s.log)
-	s.sweeper.level, s.sweeper.revocations = level, &s.revocations
+	s.sweeper.level, s.sweeper.spare, s.sweeper.revocations = level, spare, &s.revocations
 	s.sweeper.start()
 }
 

@@ -3,7 +3,9 @@ package shards
 import (
 	"context"
 	"log/slog"
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -43,6 +45,8 @@ type sweeper struct {
 	tidier    *txnCleaner
 
 	level       func() kv.Level
+	spare       SpareSpace
+	keyspaces   atomic.Int64 // how many the node has replicas of
 	revocations *revocations
 	revoking    sync.Map // has the ids of the replicas whose leases are being revoked
 
@@ -79,6 +83,7 @@ func (s *sweeper) run(ctx context.Context) {
 		}
 		past := make(map[kv.ServerID]*pastTimes, len(s.past))
 		replicas := s.host.Replicas()
+		keyspaces := int64(0)
 		for _, r := range replicas {
 			m, ok := r.Machine().(Machine)
 			if !ok {
@@ -90,7 +95,9 @@ func (s *sweeper) run(ctx context.Context) {
 				times = &pastTimes{}
 			}
 			past[r.ID()] = times
-			if k, _ := m.Keyspace(); k == nil && times.rests(m.Applied().Index, len(replicas)) {
+			if k, _ := m.Keyspace(); k != nil {
+				keyspaces++
+			} else if times.rests(m.Applied().Index, len(replicas)) {
 				continue
 			}
 			since := times.note(time.Now(), r.Machine().Applied().NowMs)
@@ -103,29 +110,35 @@ func (s *sweeper) run(ctx context.Context) {
 					defer sweeping.Delete(r.ID())
 					for more := true; more; <-slots {
 						slots <- struct{}{}
-						more = s.sweep(ctx, r, m, since)
+						more = s.sweep(ctx, r, m, since, &times.optional)
 					}
 				})
 			}
 		}
 		s.past = past
+		s.keyspaces.Store(keyspaces)
 	}
 }
 
 // sweep proposes one command if something is due, and reports whether more is. since is the shard's
 // time requestsKept ago, 0 if unknown.
-func (s *sweeper) sweep(ctx context.Context, r *raftnode.Replica, m Machine, since int64) (more bool) {
+func (s *sweeper) sweep(ctx context.Context, r *raftnode.Replica, m Machine, since int64, optional *optionalHistory) (more bool) {
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
-	now := r.NowMs()
-	command, due := m.SweepCommand(now, store.SweepPolicy{
+	now, status, level := r.NowMs(), r.Status(), s.level()
+	policy := store.SweepPolicy{
 		RequestFloorMs: min(since, now-requestsKept.Milliseconds()),
-		History:        keptHistory(m, now, s.historyOf(r.Status(), m)),
-	})
+		History:        s.historyOf(status, m),
+	}
+	spare := int64(math.MaxInt64)
+	if m.Descriptor().Keyspace != nil {
+		spare = s.spare(status.Members, level) / max(s.keyspaces.Load(), 1)
+	}
+	command, due := optional.sweepCommand(m, now, policy, spare, level)
 	if !due {
 		return false
 	}
-	if m.Descriptor().Keyspace != nil {
+	if m.Descriptor().Keyspace != nil || command.Sweep.GetPassNewest() {
 		result, err := proposeToKeyspace(ctx, r, command)
 		if err != nil {
 			s.log.Debug("sweep was not applied", "shard", m.Shard(), "err", err)
@@ -151,8 +164,9 @@ func (s *sweeper) sweep(ctx context.Context, r *raftnode.Replica, m Machine, sin
 // clock alone, because a shard's time may jump: after a clock was set, or when a leader with a
 // correct clock follows one whose clock was slow.
 type pastTimes struct {
-	times []pastTime
-	grace leaseGrace
+	times    []pastTime
+	grace    leaseGrace
+	optional optionalHistory // belongs to the goroutine that sweeps the shard
 
 	applied uint64 // the shard's index in the last round
 	skipped int    // rounds since the last sweep

@@ -35,6 +35,8 @@ type Resume struct {
 	ImageBytes func(kv.ShardID) (bytes int64, known bool)
 	// Streams reports whether all nodes accept the transfers of kv.Level5. It must be cheap.
 	Streams func() bool
+	// WantsSpace reports whether images that no transfer reads take too much disk space. It may be nil.
+	WantsSpace func() bool
 }
 
 // Ingestion is an engine's ingestion, together with its files.

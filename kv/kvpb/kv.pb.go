@@ -1264,7 +1264,10 @@ type SweepArgs struct {
 	Forget            []*Attempt             `protobuf:"bytes,5,rep,name=forget,proto3" json:"forget,omitempty"`                                                    // remove their decisions: no lock that they name is left. id and anchor
 	// Not empty: delete only those of these keys whose expiry is at or below expire_before_ms, and do
 	// nothing else. At most OpsMax. Needs entry format 3.
-	ExpireKeys    [][]byte `protobuf:"bytes,6,rep,name=expire_keys,json=expireKeys,proto3" json:"expire_keys,omitempty"`
+	ExpireKeys [][]byte `protobuf:"bytes,6,rep,name=expire_keys,json=expireKeys,proto3" json:"expire_keys,omitempty"`
+	// If a keyspace's newest revision is at or below retain_from_version, collect its changes too. Needs
+	// entry format 5.
+	PassNewest    bool `protobuf:"varint,7,opt,name=pass_newest,json=passNewest,proto3" json:"pass_newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1339,6 +1342,13 @@ func (x *SweepArgs) GetExpireKeys() [][]byte {
 		return x.ExpireKeys
 	}
 	return nil
+}
+
+func (x *SweepArgs) GetPassNewest() bool {
+	if x != nil {
+		return x.PassNewest
+	}
+	return false
 }
 
 // Txn is guards and operations over keys of one shard, applied whole or not.
@@ -3942,7 +3952,7 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\bkeyspace\x18\v \x01(\v2\x14.quorate.kv.KeyspaceR\bkeyspace\"3\n" +
 	"\aFigures\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x03R\x04keys\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xfa\x01\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\x9b\x02\n" +
 	"\tSweepArgs\x12(\n" +
 	"\x10expire_before_ms\x18\x01 \x01(\x03R\x0eexpireBeforeMs\x12.\n" +
 	"\x13retain_from_version\x18\x02 \x01(\x06R\x11retainFromVersion\x12(\n" +
@@ -3950,7 +3960,9 @@ const file_kv_kvpb_kv_proto_rawDesc = "" +
 	"\tmax_items\x18\x04 \x01(\rR\bmaxItems\x12+\n" +
 	"\x06forget\x18\x05 \x03(\v2\x13.quorate.kv.AttemptR\x06forget\x12\x1f\n" +
 	"\vexpire_keys\x18\x06 \x03(\fR\n" +
-	"expireKeys\"\xd0\x01\n" +
+	"expireKeys\x12\x1f\n" +
+	"\vpass_newest\x18\a \x01(\bR\n" +
+	"passNewest\"\xd0\x01\n" +
 	"\x03Txn\x12)\n" +
 	"\x06guards\x18\x01 \x03(\v2\x11.quorate.kv.GuardR\x06guards\x12\"\n" +
 	"\x04then\x18\x02 \x03(\v2\x0e.quorate.kv.OpR\x04then\x12,\n" +

@@ -54,6 +54,7 @@ const (
 	MethodProfile  Method = 105 // a profile of the Go runtime
 	MethodMetrics  Method = 106 // the node's metrics as text
 	MethodEtcdURL  Method = 110 // where the node serves a keyspace to etcd's clients; from level 3 on
+	// 118 is in internal/diskspace.
 )
 
 // frameOverheadMax is what a frame adds to its payload, with room to grow.
