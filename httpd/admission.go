@@ -53,11 +53,14 @@ func (s *Server) onState(conn net.Conn, state http.ConnState) {
 
 // full returns the answer to a connection for which there is no place. It fits into any
 // socket's buffer, so that writing it does not block.
-func full(detail string) []byte {
+func full(detail, cluster string) []byte {
 	p := refusal(kv.CodeOverloaded, detail)
 	id := timing.NewID()
 	body := p.appendJSON(nil, id)
 	head := "HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/problem+json\r\nCache-Control: no-store\r\nCross-Origin-Resource-Policy: same-origin\r\nRetry-After: 1\r\nConnection: close\r\n"
+	if cluster != "" {
+		head += headerCluster + ": " + cluster + "\r\n"
+	}
 	head += headerRequestID + ": " + id + "\r\nContent-Length: " + strconv.Itoa(len(body)) + "\r\n\r\n"
 	return append([]byte(head), body...)
 }
@@ -72,7 +75,7 @@ func (s *Server) admitOrRefuse(conn net.Conn) bool {
 		return true
 	}
 	if conn.SetWriteDeadline(time.Now().Add(time.Second)) == nil {
-		_, _ = conn.Write(full(detail))
+		_, _ = conn.Write(full(detail, s.clusterID()))
 	}
 	_ = conn.Close()
 	return false

@@ -66,3 +66,16 @@ func TestARestartedNodeDeniesNothing(t *testing.T) {
 	r.want(r.do("GET", "/v1/nodes/two", ""), 503, "unavailable")
 	r.want(r.do("GET", "/v1/shards?key=k", ""), 503, "unavailable")
 }
+
+func TestRefusedConnectionNamesTheCluster(t *testing.T) {
+	r := newRig(t, func(o *Options) {
+		o.Origin = func() (string, int64) { return "one", 0 }
+		o.Limits.Connections, o.Limits.ConnectionsReserve = 1, 1
+	})
+	r.dial()
+	r.dial()
+	waitFor(t, func() bool { inside, reserved, _ := r.server.Connections(); return inside+reserved == 2 })
+	if a := r.dial().answer("GET"); a.status != 429 || a.header.Get(headerCluster) != "one" {
+		t.Errorf("%d %v", a.status, a.header)
+	}
+}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 
+	_ "golang.org/x/crypto/x509roots/fallback" // for systems without certificate authorities, such as the container image
+
 	"github.com/quorate-db/quorate/internal/etcdapi"
 )
 

@@ -254,9 +254,14 @@ func (f *findings) cluster() {
 			Help:    fmt.Sprintf("add nodes, or ask for fewer replicas: quorate config set replication_factor=%d", max(1, members)), Command: f.joinCommand()})
 	}
 	if rf%2 == 0 {
+		// One copy fewer would be as available, but would survive the loss of fewer disks.
+		help := "keep one more copy, which survives one more failure"
+		if members <= rf {
+			help = "add a node, and " + help
+		}
 		f.add(kv.SeverityInfo, &metapb.Problem{Code: "even-replication-factor",
-			Summary: fmt.Sprintf("%d replicas survive no more failures than %d", rf, rf-1),
-			Help:    "use an odd number", Command: fmt.Sprintf("quorate config set replication_factor=%d", rf-1)})
+			Summary: fmt.Sprintf("%d replicas keep serving through no more failures than %d", rf, rf-1),
+			Help:    help, Command: fmt.Sprintf("quorate config set replication_factor=%d", rf+1)})
 	}
 	unknown := 0 // voters that are no dead nodes, which are reported as such
 	for _, m := range f.in.Members {

@@ -130,7 +130,9 @@ func (f *findings) disks() {
 		p := &metapb.Problem{Node: n.node.Id, Help: "delete keys, add a node, or enlarge the disk", Command: f.joinCommand()}
 		if history := report.GetDisk().GetHistory(); history > n.reserve/4 {
 			p.Help += fmt.Sprintf("; %d MiB of old versions are freed within %s, or sooner with a shorter history", history>>20, f.cfg.History)
-			p.Command = "quorate config set history=1m"
+			if time.Duration(f.cfg.History) > time.Minute {
+				p.Command = "quorate config set history=1m"
+			}
 		}
 		switch {
 		case n.full():
