@@ -105,6 +105,9 @@ func (r *Request) awaitBodyRoom(more int64, large bool) (ok bool) {
 
 // awaitRoom is bytePair.await within the request's deadline.
 func (r *Request) awaitRoom(budgets bytePair, bytes, held int64) bool {
+	if r.g.opts.Queue.HoldsBytes() { // it waits behind requests that wait for a shard
+		r.ticket.Leave(false)
+	}
 	r.g.queued.Add(1)
 	defer r.g.queued.Add(-1)
 	defer r.awaitAdmission()()

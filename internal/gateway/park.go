@@ -67,7 +67,7 @@ func awaitShard(r *Request, key []byte) error {
 	if !r.g.shardHeavy(key) {
 		return nil
 	}
-	r.leaveQueue(false)
+	r.ticket.Leave(false) // it needs no other: it would wait for that with memory that admitted requests wait for
 	if r.info.Turn != nil {
 		r.info.Turn.ticket.Leave(false)
 	}

@@ -130,3 +130,27 @@ func TestRequestsForALostShardLeaveAllBudgetsToOthers(t *testing.T) {
 		})
 	}
 }
+
+// An upload that queued again would hold memory for which the admitted ones wait.
+func TestUploadThatHasWaitedForItsShardDoesNotQueueAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newRig(t, Limits{})
+		q := admission.New(nil)
+		defer q.Close()
+		g.opts.Queue, g.opts.ShardOf = q, func([]byte) kv.ShardID { return 2 }
+		others, _ := admission.Begin(&admission.Call{Context: t.Context(), Queue: q, Bytes: 1 << 30}, admission.Step{Shard: 2, Failing: true})
+		var upload sync.WaitGroup
+		upload.Go(func() {
+			if err := g.serve(nil, "upload", "k"); err != nil {
+				t.Error(err)
+			}
+		})
+		synctest.Wait()
+		q.TryEnter(admission.Request{Cost: 1 << 30})
+		others.End(true)
+		upload.Wait()
+		if s := q.Status(); s.Waited != 0 {
+			t.Errorf("%+v", s)
+		}
+	})
+}

@@ -136,8 +136,9 @@ func (r *Request) queueBody(b Body) (err error) {
 	}
 	w := work{key: r.key, cost: admission.Cost(1, size)}
 	r.untimed(func() {
-		if err = awaitShard(r, r.key); err == nil {
-			err = r.awaitTicket(r.ctx, admission.Request{Sender: r.senderOf(w), Cost: w.cost})
+		err = r.awaitTicket(r.ctx, admission.Request{Sender: r.senderOf(w), Cost: w.cost})
+		if err == nil {
+			err = awaitShard(r, r.key)
 		}
 	})
 	return err
