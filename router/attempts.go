@@ -150,7 +150,7 @@ func (a *attempts) again(ctx context.Context, cause error) error {
 		return a.failure(ctx, e)
 	}
 	e := a.note(cause)
-	if e.Code == kv.CodeOverloaded && a.asked != 0 && a.asked != a.r.self {
+	if admission.Refused(e) {
 		a.r.queue.Lacks(admission.LackPeers)
 	}
 	if sender, _ := admission.SenderOf(ctx); sender.Waits() {

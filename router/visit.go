@@ -32,13 +32,13 @@ func unserved(e *kv.Error) bool {
 }
 
 // responded reports whether an attempt with this result has reached a working leader.
-func responded(err error) bool { return err == nil || !unserved(asError(err)) }
+func responded(err error) bool { return err == nil || admission.Refused(asError(err)) }
 
 // pause waits before the attempt that follows the error e.
 func (a *attempts) pause(ctx context.Context, e *kv.Error, delay time.Duration) error {
 	a.failing = unserved(e) && (a.failing || delay > 0)
 	step := admission.Step{Shard: a.shard, Failing: a.failing}
-	if e.Code != kv.CodeOverloaded {
+	if !admission.Refused(e) {
 		step.Idle = delay
 	}
 	visit, _ := admission.Begin(ctx, step) // only a first attempt is refused

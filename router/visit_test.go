@@ -113,3 +113,25 @@ func TestCrowdAtALostShardIsBoundedRetriesSeldomAndResumesAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// The queue of the link to a paused node fills up, and so does that of a leader that commits nothing.
+func TestLargeWriteThatMeetsAFullQueueOfOneShardWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		r := c.router(2)
+		r.queue = admission.New(nil)
+		defer r.queue.Close()
+		c.propose = func(kv.NodeID, kv.ShardID) error { return kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "full") }
+		write := func(ctx context.Context) error {
+			return errorOf(r.Txn(ctx, put("k", string(make([]byte, 2*largeBytes))), nil))
+		}
+		var client sync.WaitGroup
+		client.Go(func() { _ = asClient(t.Context(), r.queue, write) })
+		time.Sleep(2 * time.Second)
+		synctest.Wait()
+		if s := r.queue.Status(); s.Running != 0 || s.Parked != 1 {
+			t.Errorf("%+v", s)
+		}
+		client.Wait()
+	})
+}

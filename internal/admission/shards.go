@@ -126,14 +126,15 @@ func addAndCross[T int | int64](counter *T, n T) int {
 func (q *Queue) HoldsBytes() bool { return q != nil && q.heavy.Load() }
 
 // BytesFree returns how much more memory requests for a shard should take, given those that already wait for it.
-func (q *Queue) BytesFree(id kv.ShardID) int64 {
+// It also reports whether any do.
+func (q *Queue) BytesFree(id kv.ShardID) (free int64, waiting bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	s := q.shards.byID[id]
 	if s == nil || s.waiting == 0 {
-		return bytesMax
+		return bytesMax, false
 	}
-	return q.shards.bytesFree(s)
+	return q.shards.bytesFree(s), true
 }
 
 // Unavailable reports whether calls wait for a shard that no node serves.

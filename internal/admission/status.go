@@ -3,6 +3,8 @@ package admission
 import (
 	"maps"
 	"time"
+
+	"github.com/quorate-db/quorate/kv"
 )
 
 const (
@@ -32,6 +34,12 @@ var reasons = [...]struct{ name, detail string }{
 
 // String returns the reason's name in metrics.
 func (r Reason) String() string { return reasons[r].name }
+
+// Refused reports whether an error is a refusal by the queue of a node, also of another one. Other errors with
+// kv.CodeOverloaded concern one link or one shard. Only the text tells them apart between nodes, so it must not change.
+func Refused(e *kv.Error) bool {
+	return e.Code == kv.CodeOverloaded && (e.Detail == reasons[ReasonWait].detail || e.Detail == reasons[ReasonDeadline].detail)
+}
 
 // Status is the state of a Queue.
 type Status struct {

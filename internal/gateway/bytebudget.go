@@ -122,3 +122,9 @@ func (p bytePair) release(bytes int64) {
 func (p bytePair) queued() bool {
 	return p.node.waiting.Load() || p.own != nil && p.own.waiting.Load()
 }
+
+// nearlyFull reports whether more bytes would leave less than a quarter of one of the budgets.
+func (p bytePair) nearlyFull(more int64) bool {
+	over := func(b *byteBudget) bool { return b != nil && b.free()-more < b.max/4 }
+	return over(p.node) || over(p.own)
+}

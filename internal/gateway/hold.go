@@ -16,6 +16,7 @@ type held struct {
 	outbox  Outbox // see Send
 	paced   bool   // what await let through last was counted
 
+	uploads      bool // a large body
 	pacedByShard bool // see awaitShard
 	bytesParked  bool // see memoryOf
 }
@@ -95,9 +96,9 @@ func (r *Request) awaitBodyRoom(more int64, large bool) (ok bool) {
 	}
 	r.untimed(func() {
 		ok = r.awaitRoom(budgets, more, r.bodies)
-		for ok && r.g.shardHeavy(r.key) { // since it joined the line
+		for ok && shardHeavy(r, r.key, 0) { // since it joined the line
 			budgets.release(more)
-			ok = awaitShard(r, r.key) == nil && r.awaitRoom(budgets, more, r.bodies)
+			ok = awaitShard(r, r.key, more) == nil && r.awaitRoom(budgets, more, r.bodies)
 		}
 	})
 	return ok

@@ -90,7 +90,7 @@ func (r *Request) ReadKeyspace(prefix []byte, req *kvpb.ReadRequest, opts kv.Rea
 	}
 	keys := single || req.Scan != nil && !req.Scan.KeysOnly
 	if keys && held == 0 && sizes.size(spans[0].Start) > 0 {
-		if err := awaitShard(r, prefix); err != nil {
+		if err := awaitShard(r, prefix, 0); err != nil {
 			return nil, kv.Served{}, err
 		}
 	}

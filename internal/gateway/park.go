@@ -56,15 +56,22 @@ func (r *memoryOf) Resume() {
 }
 
 // shardHeavy reports whether the requests that wait for the shard of a key hold all the memory that they may.
-func (g *Gateway) shardHeavy(key []byte) bool {
-	return g.opts.Queue.HoldsBytes() && g.opts.Queue.BytesFree(g.shardOf(key)) == 0
+// While any wait, an upload that needs more bytes also leaves a part of the room for bodies to other shards:
+// uploads count at their shard only once they have been read.
+func shardHeavy(r *Request, key []byte, more int64) bool {
+	q := r.g.opts.Queue
+	if !q.HoldsBytes() {
+		return false
+	}
+	free, waiting := q.BytesFree(r.g.shardOf(key))
+	return free == 0 || waiting && r.uploads && r.bodyBudgets().nearlyFull(more)
 }
 
 // awaitShard holds a request back while shardHeavy, before it takes memory for a key. It would otherwise stand
 // in the node's line for memory, ahead of requests for other shards.
-func awaitShard(r *Request, key []byte) error {
+func awaitShard(r *Request, key []byte, more int64) error {
 	r.pacedByShard = len(key) > 0
-	if !r.g.shardHeavy(key) {
+	if !shardHeavy(r, key, more) {
 		return nil
 	}
 	r.ticket.Leave(false) // it needs no other: it would wait for that with memory that admitted requests wait for
@@ -73,7 +80,7 @@ func awaitShard(r *Request, key []byte) error {
 	}
 	return r.whileWaiting(func() error {
 		return Patiently(r.ctx, func() error {
-			if r.g.shardHeavy(key) {
+			if shardHeavy(r, key, more) {
 				return refuse(kv.CodeOverloaded, "too many large requests wait for the same shard; see 'quorate problems'")
 			}
 			return nil

@@ -154,3 +154,29 @@ func TestUploadThatHasWaitedForItsShardDoesNotQueueAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestUploadsForAWaitingShardLeaveRoomWhileTheyAreRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newRig(t, Limits{})
+		q := admission.New(nil)
+		defer q.Close()
+		g.opts.Queue, g.opts.ShardOf = q, new(outage).shardOf
+		others, _ := admission.Begin(&admission.Call{Context: t.Context(), Queue: q, Bytes: 16 << 20}, admission.Step{Shard: 2, Failing: true})
+		var uploads sync.WaitGroup
+		for range 50 {
+			r := g.keys(g.root)
+			uploads.Go(func() {
+				defer r.End("", "")
+				r.About([]byte("lost"))
+				_ = r.HoldBody(Body{Size: kv.ValueBytesMax, Whole: kv.ValueBytesMax, Declared: true})
+				time.Sleep(time.Minute)
+			})
+			time.Sleep(100 * time.Millisecond)
+		}
+		if free := g.bodies.free(); free != g.bodies.max/4 {
+			t.Errorf("%d bytes are free", free)
+		}
+		others.End(true)
+		uploads.Wait()
+	})
+}

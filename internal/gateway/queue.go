@@ -134,11 +134,12 @@ func (r *Request) queueBody(b Body) (err error) {
 	if r.g.opts.Queue == nil || r.admitted || r.info.HasTurn || r.info.Class != ClassData || size <= BodyBytesFirst {
 		return nil
 	}
+	r.uploads = true
 	w := work{key: r.key, cost: admission.Cost(1, size)}
 	r.untimed(func() {
 		err = r.awaitTicket(r.ctx, admission.Request{Sender: r.senderOf(w), Cost: w.cost})
 		if err == nil {
-			err = awaitShard(r, r.key)
+			err = awaitShard(r, r.key, size)
 		}
 	})
 	return err

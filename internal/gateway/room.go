@@ -81,7 +81,7 @@ func (r *Request) responseRoom() room {
 func (r *Request) awaitResponse(key []byte, n int64) error {
 	for {
 		r.DropAnswer()
-		if err := awaitShard(r, key); err != nil {
+		if err := awaitShard(r, key, 0); err != nil {
 			return err
 		}
 		if in := r.responseRoom(); in.queued() || !in.take(n) {
@@ -94,7 +94,7 @@ func (r *Request) awaitResponse(key []byte, n int64) error {
 			}
 		}
 		r.answers = n
-		if !r.g.shardHeavy(key) {
+		if !shardHeavy(r, key, 0) {
 			return nil
 		}
 	}

@@ -125,7 +125,9 @@ func (r *Request) takePage(key []byte, want int64) int64 {
 		free = min(free, c.answers.free())
 	}
 	if q := r.g.opts.Queue; q.HoldsBytes() {
-		free = min(free, q.BytesFree(r.g.shardOf(key)))
+		if ofShard, waiting := q.BytesFree(r.g.shardOf(key)); waiting {
+			free = min(free, ofShard)
+		}
 	}
 	n := min(want, free/pageShare)
 	if n < pageBytesLeast || !r.resize(r.answers+n) {
