@@ -63,7 +63,7 @@ func (s *Server) getShards(x *exchange) error {
 
 // summarize counts shards by what they lack, and returns up to top of them in the order of
 // their keys: first those that cannot be served, then those without a leader, short of
-// replicas or being changed, and last the busiest.
+// replicas, lagging or being changed, and last the busiest.
 func summarize(shards []kv.ShardInfo, nodes []kv.NodeInfo, replicationFactor, top int) ([]kv.ShardInfo, *api.ShardSummary) {
 	alive := make(map[kv.NodeID]bool, len(nodes))
 	for i := range nodes {
@@ -90,6 +90,9 @@ func summarize(shards []kv.ShardInfo, nodes []kv.NodeInfo, replicationFactor, to
 		count(&sum.WithoutLeader, quorum && !alive[sh.Leader], 3)
 		count(&sum.UnderReplicated, answering < replicationFactor, 2)
 		count(&sum.Changing, sh.Change.Kind != "", 1)
+		if slices.ContainsFunc(sh.Replicas, func(r kv.ReplicaInfo) bool { return r.LagMs > kv.ReplicaLagMax.Milliseconds() }) {
+			urgency = max(urgency, 1)
+		}
 		order[i] = ranked{i, urgency}
 	}
 	// Among shards in trouble, load counts only if it stands out. So the choice is the same next time.

@@ -73,6 +73,7 @@ type ReplicaInfo struct {
 	Role         Role // "" = not reported
 	AppliedIndex uint64
 	Failure      string
+	LagMs        int64 // see ReplicaLagMax; 0 if it lacks nothing, or the lag is not known
 }
 
 // ClusterInfo sums a cluster up.

@@ -1,5 +1,11 @@
 package kv
 
+import "time"
+
+// ReplicaLagMax is the lag up to which a follower can take over at once. A follower's lag is how long ago its
+// leader committed the oldest entry that the follower has not confirmed. It includes one round trip.
+const ReplicaLagMax = 2 * time.Second
+
 // Role is what a replica is in its shard right now.
 type Role string
 
@@ -31,6 +37,8 @@ type ReplicaStatus struct {
 	AppliedIndex uint64 // of the state machine
 	// LeaderReady: leads, and its first entry of the term is applied.
 	LeaderReady bool
+	// Lags has the lag of each other member, if the replica leads. See ReplicaLagMax.
+	Lags map[ServerID]time.Duration
 	// Received is how many bytes of a snapshot have arrived that the replica is receiving, 0 if it
 	// receives none.
 	Received int64

@@ -198,6 +198,8 @@ func replicaReadings() []reading[Replica] {
 				}
 				return float64(r.Status.CommitIndex - r.Status.AppliedIndex)
 			}),
+		gauge("quorate_shard_follower_lag_seconds", "Age of the oldest committed entry that a voter lacks; 0 unless the replica here leads.",
+			followerLag),
 		gauge("quorate_shard_keys", "Keys in the shard as of what is applied here.",
 			func(r *Replica) float64 { return float64(r.Keys) }),
 		gauge("quorate_shard_bytes", "Bytes of keys and values of all versions kept, as of what is applied here.",
@@ -213,6 +215,15 @@ func replicaReadings() []reading[Replica] {
 		counterOf("quorate_shard_served_writes_total", "Transactions that the leader here applied.",
 			func(r *Replica) float64 { return float64(r.Writes) }, "shard"),
 	}
+}
+
+func followerLag(r *Replica) (seconds float64) {
+	for _, m := range r.Status.Members {
+		if m.Voter {
+			seconds = max(seconds, r.Status.Lags[m.ID].Seconds())
+		}
+	}
+	return seconds
 }
 
 func voters(members []kv.Member) int {

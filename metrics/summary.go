@@ -121,6 +121,8 @@ var folds = map[string]fold{
 	"quorate_shard_bytes":       foldLargest,
 	"quorate_shard_failed":      foldFlag,
 	"quorate_shard_frozen":      foldFlag,
+
+	"quorate_shard_follower_lag_seconds": foldMax,
 }
 
 // collect writes the readings of a node's replicas.

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/placement/internal/lag"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
@@ -259,6 +260,9 @@ func (a *agent) reportOf(states []ReplicaState) *metapb.NodeReport {
 		}
 		if st.Leader == 0 {
 			r.LastTerm, r.LastIndex, r.AppliedMs = st.LastTerm, st.LastIndex, s.AppliedMs
+		}
+		if a.machine.State().Level() >= kv.Level5 {
+			r.Followers = lag.Report(st)
 		}
 		r.Reads, r.Writes = a.rates.of(st.ID)
 		if st.LeaderReady && st.ID.Shard != kv.MetaShard {

@@ -11,14 +11,15 @@ import (
 	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/placement/internal/lag"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
 )
 
 const (
-	// stopPolls and stopPoll bound the wait for fresh reports: every node sends two in that time.
-	stopPolls = 8
+	// stopPolls and stopPoll bound the wait for fresh reports: every node sends three in that time.
+	stopPolls = 11
 	stopPoll  = plan.ReportEvery / 3
 	// stopShardsNamed is how many shards a refusal lists.
 	stopShardsNamed = 8
@@ -37,15 +38,17 @@ func (c *Control) OKToStop(ctx context.Context, node kv.NodeID) error {
 	verdict := error(kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone,
 		"cannot tell whether stopping is safe: this node reaches no leader of the meta shard; see 'quorate problems'"))
 	unknown := verdict
-	for range stopPolls {
+	for poll := range stopPolls {
 		if summary := c.views.current(ctx); summary == nil {
 			verdict = unknown
 		} else if check.before == nil {
-			check = stopCheck{node: node, before: healthByNode(summary)}
+			check = stopCheck{node: node, before: healthByNode(summary), first: map[kv.NodeID]*metapb.NodeHealth{}}
 		} else {
 			status, _ := c.agent.meta.Status()
 			check.state, check.metaMembers, check.now = c.fresh(ctx), status.Members, healthByNode(summary)
-			if verdict = check.verdict(); verdict == nil {
+			allReported := check.noteFirstReports()
+			verdict = check.verdict()
+			if verdict == nil && (allReported || poll >= stopPolls/2) { // a leader's report may still show a lag
 				return nil
 			}
 		}
@@ -73,6 +76,46 @@ type stopCheck struct {
 	state       *meta.State
 	metaMembers []kv.Member
 	before, now map[kv.NodeID]*metapb.NodeHealth
+	first       map[kv.NodeID]*metapb.NodeHealth // after the question
+}
+
+// noteFirstReports fills first, and reports whether it has all nodes that are alive.
+func (c *stopCheck) noteFirstReports() (complete bool) {
+	complete = true
+	for node, h := range c.now {
+		switch {
+		case c.first[node] != nil:
+		case c.reported(node):
+			c.first[node] = h
+		case h.Alive:
+			complete = false
+		}
+	}
+	return complete
+}
+
+// leaderIn returns the report of the voter that leads in the latest term, nil if none does.
+func leaderIn(health map[kv.NodeID]*metapb.NodeHealth, voters []kv.ServerID) (leader *metapb.ReplicaReport) {
+	for _, v := range voters {
+		h := health[v.Node]
+		if r := replicaIn(h, v.Shard); h.GetAlive() && r.GetLeaderReady() && r.Term >= leader.GetTerm() {
+			leader = r
+		}
+	}
+	return leader
+}
+
+// needed returns the entry up to which a voter must have the log: what was committed when the question was asked.
+// The reports of that time may miss a burst of writes, which the voter then lacks in its leader's next report.
+func (c *stopCheck) needed(v kv.ServerID, voters []kv.ServerID) (index uint64) {
+	for _, other := range voters {
+		index = max(index, replicaIn(c.before[other.Node], v.Shard).GetCommitIndex())
+	}
+	leader := leaderIn(c.first, voters)
+	if behind, measured := lag.Of(leader, v.Node); behind > 0 || !measured {
+		index = max(index, leader.GetCommitIndex())
+	}
+	return index
 }
 
 func (c *stopCheck) verdict() error {
@@ -140,13 +183,9 @@ func (c *stopCheck) shortfall(shard kv.ShardID, voters []kv.ServerID) []string {
 	case len(others) < majority:
 		return []string{"a shard needs at least three voters to do without one"}
 	default:
-		var committed uint64
-		for _, v := range voters {
-			committed = max(committed, replicaIn(c.before[v.Node], shard).GetCommitIndex())
-		}
 		var why []string
 		for _, v := range others {
-			if flaw := c.whyUnreliable(v, others, committed); flaw != "" {
+			if flaw := c.whyUnreliable(v, voters); flaw != "" {
 				why = append(why, "node "+c.state.NodeName(uint64(v.Node))+" "+flaw)
 			}
 		}
@@ -157,8 +196,9 @@ func (c *stopCheck) shortfall(shard kv.ShardID, voters []kv.ServerID) []string {
 	}
 }
 
-// whyUnreliable returns why a voter cannot be counted on, "" if it can. It must have the log up to committed.
-func (c *stopCheck) whyUnreliable(v kv.ServerID, others []kv.ServerID, committed uint64) string {
+// whyUnreliable returns why a voter cannot be counted on, "" if it can.
+func (c *stopCheck) whyUnreliable(v kv.ServerID, voters []kv.ServerID) string {
+	behind, _ := lag.Of(leaderIn(c.now, voters), v.Node)
 	h := c.now[v.Node]
 	r := replicaIn(h, v.Shard)
 	switch {
@@ -172,11 +212,14 @@ func (c *stopCheck) whyUnreliable(v kv.ServerID, others []kv.ServerID, committed
 		return "has a replica that has stopped"
 	case slices.Contains(cannotServe, r.GetProblem().GetCode()):
 		return "has a replica with the problem " + r.Problem.Code
-	case r == nil || r.Incarnation != v.Incarnation || r.Leader == 0 || r.Received > 0 || max(r.CommitIndex, r.AppliedIndex) < committed:
+	case behind > kv.ReplicaLagMax:
+		return "has not caught up: it lags by more than " + kv.ReplicaLagMax.String()
+	case r == nil || r.Incarnation != v.Incarnation || r.Leader == 0 || r.Received > 0,
+		max(r.CommitIndex, r.AppliedIndex) < c.needed(v, voters):
 		return "has not caught up"
 	}
-	for _, other := range others { // the node that is to stop may be the one that relays
-		if slices.Contains(h.Report.GetBrokenLinks(), uint64(other.Node)) {
+	for _, other := range voters { // the node that is to stop may be the one that relays
+		if other.Node != c.node && slices.Contains(h.Report.GetBrokenLinks(), uint64(other.Node)) {
 			return fmt.Sprintf("reaches node %s only through other nodes", c.state.NodeName(uint64(other.Node)))
 		}
 	}

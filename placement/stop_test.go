@@ -73,3 +73,31 @@ func TestAVoterThatCannotServeDoesNotCount(t *testing.T) {
 		}
 	})
 }
+
+func TestAVoterThatLagsDoesNotCount(t *testing.T) {
+	voters := []kv.ServerID{{Node: 1, Shard: 2}, {Node: 2, Shard: 2}, {Node: 3, Shard: 2}}
+	reports := func(at int64, committed, stored uint64, lagMs int64) map[kv.NodeID]*metapb.NodeHealth {
+		health := func(r *metapb.ReplicaReport) *metapb.NodeHealth {
+			r.Shard, r.Leader = 2, 1
+			return &metapb.NodeHealth{Alive: true, LastSeenMs: at, Report: &metapb.NodeReport{Replicas: []*metapb.ReplicaReport{r}}}
+		}
+		return map[kv.NodeID]*metapb.NodeHealth{
+			1: health(&metapb.ReplicaReport{LeaderReady: true, CommitIndex: committed, Followers: []*metapb.FollowerLag{{Node: 3, LagMs: lagMs}}}),
+			3: health(&metapb.ReplicaReport{CommitIndex: stored}),
+		}
+	}
+	for name, c := range map[string]struct {
+		first, now map[kv.NodeID]*metapb.NodeHealth
+		counts     bool
+	}{
+		"idle":                  {reports(2, 10, 10, 0), reports(2, 10, 10, 0), true},
+		"distant and busy":      {reports(2, 2000, 1200, 450), reports(3, 4000, 3200, 450), true},
+		"lacks a recent burst":  {reports(2, 15, 10, 500), reports(3, 15, 11, 1500), false},
+		"has fallen back since": {reports(2, 10, 10, 0), reports(4, 11, 10, 2500), false},
+	} {
+		check := stopCheck{node: 2, before: reports(1, 10, 10, 0), first: c.first, now: c.now}
+		if why := check.whyUnreliable(voters[2], voters); (why == "") != c.counts {
+			t.Errorf("%s: %q", name, why)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/placement/internal/lag"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
@@ -218,7 +219,8 @@ func (c *Control) Shards(ctx context.Context) []kv.ShardInfo {
 		info.Change.Progress = progress(p.replicas[shard][info.Change.To], lead)
 		for _, r := range d.Replicas {
 			id := kv.ServerID{Node: kv.NodeID(r.Node), Shard: shard, Incarnation: r.Incarnation}
-			replica := kv.ReplicaInfo{ID: id}
+			behind, _ := lag.Of(lead, id.Node)
+			replica := kv.ReplicaInfo{ID: id, LagMs: behind.Milliseconds()}
 			if got := p.replicas[shard][id.Node]; got.GetIncarnation() == id.Incarnation {
 				replica.Role, replica.AppliedIndex, replica.Failure = kv.Role(got.GetRole()), got.GetAppliedIndex(), got.GetFailure()
 				info.Reads += got.GetReads()

@@ -201,7 +201,7 @@ func (r *Replica) StandUntilLed(ctx context.Context) error {
 			return nil
 		}
 		// A candidate waits for votes already.
-		if inst := r.inst.Load(); inst != nil && inst.Role() == kv.RoleFollower && r.majorityRuns(ctx, r.members()) {
+		if inst := r.inst.Load(); inst != nil && inst.Role() == kv.RoleFollower && r.majorityRuns(ctx, r.members(), voters(r.members())) {
 			r.Stand()
 		}
 		select {
@@ -217,11 +217,11 @@ func (r *Replica) StandUntilLed(ctx context.Context) error {
 	}
 }
 
-// majorityRuns asks the voters among members whether they run, and returns as soon as
-// it is known.
-func (r *Replica) majorityRuns(ctx context.Context, members []kv.Member) bool {
+// majorityRuns asks the voters among members whether they run, and reports whether those that do are a
+// majority of so many voters. It returns as soon as that is known.
+func (r *Replica) majorityRuns(ctx context.Context, members []kv.Member, of int) bool {
 	answers := make(chan bool, len(members))
-	need, asked := voters(members)/2+1, 0
+	need, asked := of/2+1, 0
 	for _, m := range members {
 		switch {
 		case !m.Voter:

@@ -24,6 +24,8 @@ const (
 // followers records which entries the members of a shard still need. The leader learns it from their
 // responses. The others ask the leader before they truncate, because any of them may lead next.
 type followers struct {
+	lag lagMeter
+
 	mu   sync.Mutex
 	term uint64 // of the leadership that at belongs to
 	at   map[kv.ServerID]followerAt
@@ -47,6 +49,7 @@ func (f *followers) enterLocked(term uint64) (current bool) {
 
 // set replaces what is known of a follower.
 func (f *followers) set(id kv.ServerID, term uint64, at followerAt) {
+	f.lag.confirm(id, term, at.index)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.enterLocked(term) {
@@ -57,6 +60,7 @@ func (f *followers) set(id kv.ServerID, term uint64, at followerAt) {
 // confirm records that a follower has the entries up to an index, and reports whether it is still
 // catching up after a snapshot.
 func (f *followers) confirm(id kv.ServerID, term, index uint64, applied func() kv.Applied) bool {
+	f.lag.confirm(id, term, index)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.enterLocked(term) || index <= f.at[id].index {

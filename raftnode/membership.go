@@ -113,12 +113,13 @@ func (r *Replica) Promote(ctx context.Context, id kv.ServerID) error {
 func (r *Replica) awaitCaughtUp(ctx context.Context, inst *adapter.Instance, id kv.ServerID, term uint64) error {
 	var lags error
 	for began := time.Now(); ; {
+		commit := inst.CommitIndex() // before the question: a distant member cannot have what follows it
 		answer := make(chan probeResult, 1)
 		r.host.prober.ask(id, func(a probeResult) { answer <- a })
 		select {
 		case a := <-answer:
-			commit := inst.CommitIndex()
-			if a.known && a.term == term && a.applied+promoteLagMax >= commit && a.applied >= r.machine.Applied().ConfigIndex {
+			current := r.followers.lag.lags(r.others(), term, time.Now())[id] <= kv.ReplicaLagMax
+			if current && a.known && a.term == term && a.applied+promoteLagMax >= commit && a.applied >= r.machine.Applied().ConfigIndex {
 				return nil
 			}
 			lags = withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied,
@@ -142,15 +143,16 @@ func (r *Replica) awaitCaughtUp(ctx context.Context, inst *adapter.Instance, id 
 
 // Remove removes a member. A leader that is to be removed first hands over leadership and
 // answers kv.CodeNotLeader, so that the caller asks the next leader. Remove refuses to remove a
-// voter (kv.CodeUnavailable) unless a majority of the remaining voters answers: the caller may
-// not know yet that another one has just died, and the shard would stop with a majority of its
+// voter (kv.CodeUnavailable) unless a majority of the remaining voters answers and does not lag: the
+// caller may not know yet that another one has just died, and the shard would stop with a majority of its
 // members alive.
 func (r *Replica) Remove(ctx context.Context, id kv.ServerID) error {
 	if err := r.transfers.change.Acquire(ctx, 1); err != nil {
 		return r.errWaited(ctx, "another change of members is under way")
 	}
 	defer r.transfers.change.Release(1)
-	if _, _, leads := r.leading(); !leads {
+	_, term, leads := r.leading()
+	if !leads {
 		return r.errNotLeader()
 	}
 	m, ok := r.member(id)
@@ -167,8 +169,9 @@ func (r *Replica) Remove(ctx context.Context, id kv.ServerID) error {
 		return r.errNotLeader()
 	}
 	rest := slices.DeleteFunc(slices.Clone(r.members()), func(m kv.Member) bool { return m.ID == id })
-	if m.Voter && !r.majorityRuns(ctx, rest) {
-		return withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "remove %s: without it no majority of the voters answers", id))
+	if m.Voter && !r.majorityRuns(ctx, withoutLagging(r, term, rest), voters(rest)) {
+		return withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied,
+			"remove %s: without it no majority of the voters answers and has caught up", id))
 	}
 	return r.change(ctx, id, (*adapter.Instance).Remove)
 }
@@ -183,7 +186,7 @@ func (r *Replica) successor(ctx context.Context, inst *adapter.Instance, term ui
 		answer probeResult
 	}
 	var asked []kv.ServerID
-	for _, m := range r.members() {
+	for _, m := range withoutLagging(r, term, r.members()) {
 		if m.Voter && m.ID != r.id && (m.ID == to || to == kv.ServerID{}) {
 			asked = append(asked, m.ID)
 		}
@@ -210,7 +213,7 @@ func (r *Replica) successor(ctx context.Context, inst *adapter.Instance, term ui
 	}
 	if best.id == (kv.ServerID{}) {
 		return best.id, withShard(r.id, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied,
-			"replica %s: transfer: none of %v answers and has caught up", r.id, asked))
+			"replica %s: transfer: no candidate answers and has caught up (asked: %v)", r.id, asked))
 	}
 	return best.id, nil
 }

@@ -95,7 +95,9 @@ func (o owner) Apply(entries []kv.Entry, undecodable error) []kv.EntryResult {
 		return nil
 	}
 	r.sinceSnapshot.Add(int64(len(entries)))
-	r.waiters.advance(r.machine.Applied().Index)
+	applied := r.machine.Applied().Index
+	r.followers.lag.committed(applied, start)
+	r.waiters.advance(applied)
 	if hook := r.host.opts.Hooks.Applied; hook != nil {
 		hook(r.id, len(entries), time.Since(start))
 	}

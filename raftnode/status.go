@@ -1,6 +1,10 @@
 package raftnode
 
-import "github.com/quorate-db/quorate/kv"
+import (
+	"time"
+
+	"github.com/quorate-db/quorate/kv"
+)
 
 // Failure returns why the replica has stopped for good, "" if it has not. It is cheaper than Status.
 func (r *Replica) Failure() string {
@@ -38,6 +42,9 @@ func (r *Replica) Status() kv.ReplicaStatus {
 	case kv.RoleLeader:
 		_, _, ready := r.ready()
 		s.LeaderReady = ready && !aside
+		if s.LeaderReady {
+			s.Lags = r.followers.lag.lags(r.others(), s.Term, time.Now())
+		}
 	case kv.RoleFollower:
 		s.Role = kv.RoleLearner
 		for _, m := range s.Members {

@@ -3,6 +3,7 @@ package main
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +21,8 @@ func shardsCommand(env lookupEnv) *cobra.Command {
 		Short:   "List the shards",
 		Long: `List the shards in the order of their ranges, or with --key the one that holds a key.
 
-A replica's name is followed by + while it is catching up and by ! when it has failed.`,
+A replica's name is followed by + while it is being added, by ! when it has failed, and by
+its lag if that exceeds two seconds, as in node3(-14s).`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := k.decodeAll(&key); err != nil {
@@ -85,6 +87,8 @@ func replicasShown(s *client.Shard, name func(id string) string) string {
 			mark = "!"
 		} else if r.Role == kv.RoleLearner {
 			mark = "+"
+		} else if r.Lagging {
+			mark = "(-" + (time.Duration(r.LagMs) * time.Millisecond).Round(time.Second).String() + ")"
 		}
 		replicas = append(replicas, name(r.Node)+mark)
 	}

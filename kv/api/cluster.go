@@ -71,6 +71,8 @@ type Replica struct {
 	Role         kv.Role `json:"role"` // "" = not reported
 	AppliedIndex uint64  `json:"applied_index"`
 	Failure      string  `json:"failure,omitempty"`
+	LagMs        int64   `json:"lag_ms,omitempty"`  // see kv.ReplicaLagMax
+	Lagging      bool    `json:"lagging,omitempty"` // the lag exceeds that
 }
 
 // Shard is a shard as the cluster knows it.
@@ -135,7 +137,11 @@ func ShardOf(sh *kv.ShardInfo) Shard {
 	for i, r := range d.GetReplicas() {
 		id := kv.ServerID{Node: kv.NodeID(r.Node), Shard: out.ID, Incarnation: r.Incarnation}
 		info := reported[id]
-		out.Replicas[i] = Replica{id.Node.String(), r.Incarnation, r.Role == kvpb.ReplicaRole_ROLE_VOTER, info.Role, info.AppliedIndex, info.Failure}
+		out.Replicas[i] = Replica{
+			Node: id.Node.String(), Incarnation: r.Incarnation, Voter: r.Role == kvpb.ReplicaRole_ROLE_VOTER,
+			Role: info.Role, AppliedIndex: info.AppliedIndex, Failure: info.Failure,
+			LagMs: info.LagMs, Lagging: info.LagMs > kv.ReplicaLagMax.Milliseconds(),
+		}
 	}
 	return out
 }

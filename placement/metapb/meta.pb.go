@@ -4911,9 +4911,11 @@ type ReplicaReport struct {
 	Problem      *Problem               `protobuf:"bytes,18,opt,name=problem,proto3" json:"problem,omitempty"`        // of a replica that runs all the same
 	Received     int64                  `protobuf:"varint,19,opt,name=received,proto3" json:"received,omitempty"`     // bytes of the snapshot that is being received, 0 = none is
 	// Of replicas that know no leader:
-	LastTerm      uint64 `protobuf:"varint,20,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"` // of the last entry in the log
-	LastIndex     uint64 `protobuf:"varint,21,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
-	AppliedMs     int64  `protobuf:"varint,22,opt,name=applied_ms,json=appliedMs,proto3" json:"applied_ms,omitempty"` // the shard's time at the last entry that was applied
+	LastTerm  uint64 `protobuf:"varint,20,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"` // of the last entry in the log
+	LastIndex uint64 `protobuf:"varint,21,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	AppliedMs int64  `protobuf:"varint,22,opt,name=applied_ms,json=appliedMs,proto3" json:"applied_ms,omitempty"` // the shard's time at the last entry that was applied
+	// Of leaders, from level 5 on:
+	Followers     []*FollowerLag `protobuf:"bytes,23,rep,name=followers,proto3" json:"followers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5102,6 +5104,66 @@ func (x *ReplicaReport) GetAppliedMs() int64 {
 	return 0
 }
 
+func (x *ReplicaReport) GetFollowers() []*FollowerLag {
+	if x != nil {
+		return x.Followers
+	}
+	return nil
+}
+
+// FollowerLag is how long ago a leader committed the oldest entry that a follower has not confirmed.
+type FollowerLag struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          uint64                 `protobuf:"fixed64,1,opt,name=node,proto3" json:"node,omitempty"`
+	LagMs         int64                  `protobuf:"varint,2,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowerLag) Reset() {
+	*x = FollowerLag{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowerLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowerLag) ProtoMessage() {}
+
+func (x *FollowerLag) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowerLag.ProtoReflect.Descriptor instead.
+func (*FollowerLag) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *FollowerLag) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *FollowerLag) GetLagMs() int64 {
+	if x != nil {
+		return x.LagMs
+	}
+	return 0
+}
+
 type ReportAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Accepted      bool                   `protobuf:"varint,1,opt,name=accepted,proto3" json:"accepted,omitempty"` // false: not the meta leader
@@ -5112,7 +5174,7 @@ type ReportAnswer struct {
 
 func (x *ReportAnswer) Reset() {
 	*x = ReportAnswer{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[55]
+	mi := &file_placement_metapb_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5124,7 +5186,7 @@ func (x *ReportAnswer) String() string {
 func (*ReportAnswer) ProtoMessage() {}
 
 func (x *ReportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[55]
+	mi := &file_placement_metapb_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5137,7 +5199,7 @@ func (x *ReportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAnswer.ProtoReflect.Descriptor instead.
 func (*ReportAnswer) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{55}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReportAnswer) GetAccepted() bool {
@@ -5171,7 +5233,7 @@ type AdminRequest struct {
 
 func (x *AdminRequest) Reset() {
 	*x = AdminRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[56]
+	mi := &file_placement_metapb_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5183,7 +5245,7 @@ func (x *AdminRequest) String() string {
 func (*AdminRequest) ProtoMessage() {}
 
 func (x *AdminRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[56]
+	mi := &file_placement_metapb_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5196,7 +5258,7 @@ func (x *AdminRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRequest.ProtoReflect.Descriptor instead.
 func (*AdminRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{56}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AdminRequest) GetBody() isAdminRequest_Body {
@@ -5298,7 +5360,7 @@ type ShardRequest struct {
 
 func (x *ShardRequest) Reset() {
 	*x = ShardRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[57]
+	mi := &file_placement_metapb_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5310,7 +5372,7 @@ func (x *ShardRequest) String() string {
 func (*ShardRequest) ProtoMessage() {}
 
 func (x *ShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[57]
+	mi := &file_placement_metapb_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5323,7 +5385,7 @@ func (x *ShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRequest.ProtoReflect.Descriptor instead.
 func (*ShardRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{57}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ShardRequest) GetAction() ShardAction {
@@ -5425,7 +5487,7 @@ type ControlRequest struct {
 
 func (x *ControlRequest) Reset() {
 	*x = ControlRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[58]
+	mi := &file_placement_metapb_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5437,7 +5499,7 @@ func (x *ControlRequest) String() string {
 func (*ControlRequest) ProtoMessage() {}
 
 func (x *ControlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[58]
+	mi := &file_placement_metapb_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5450,7 +5512,7 @@ func (x *ControlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlRequest.ProtoReflect.Descriptor instead.
 func (*ControlRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{58}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ControlRequest) GetMethod() string {
@@ -5559,7 +5621,7 @@ type ControlAnswer struct {
 
 func (x *ControlAnswer) Reset() {
 	*x = ControlAnswer{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[59]
+	mi := &file_placement_metapb_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5571,7 +5633,7 @@ func (x *ControlAnswer) String() string {
 func (*ControlAnswer) ProtoMessage() {}
 
 func (x *ControlAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[59]
+	mi := &file_placement_metapb_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5584,7 +5646,7 @@ func (x *ControlAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlAnswer.ProtoReflect.Descriptor instead.
 func (*ControlAnswer) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{59}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ControlAnswer) GetOperation() *Operation {
@@ -5647,7 +5709,7 @@ type Remains struct {
 
 func (x *Remains) Reset() {
 	*x = Remains{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[60]
+	mi := &file_placement_metapb_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5659,7 +5721,7 @@ func (x *Remains) String() string {
 func (*Remains) ProtoMessage() {}
 
 func (x *Remains) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[60]
+	mi := &file_placement_metapb_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5672,7 +5734,7 @@ func (x *Remains) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remains.ProtoReflect.Descriptor instead.
 func (*Remains) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{60}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Remains) GetNode() uint64 {
@@ -5701,7 +5763,7 @@ type RemainingReplica struct {
 
 func (x *RemainingReplica) Reset() {
 	*x = RemainingReplica{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[61]
+	mi := &file_placement_metapb_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5713,7 +5775,7 @@ func (x *RemainingReplica) String() string {
 func (*RemainingReplica) ProtoMessage() {}
 
 func (x *RemainingReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[61]
+	mi := &file_placement_metapb_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5726,7 +5788,7 @@ func (x *RemainingReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemainingReplica.ProtoReflect.Descriptor instead.
 func (*RemainingReplica) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{61}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RemainingReplica) GetNode() uint64 {
@@ -5772,7 +5834,7 @@ type PlannedStep struct {
 
 func (x *PlannedStep) Reset() {
 	*x = PlannedStep{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[62]
+	mi := &file_placement_metapb_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5784,7 +5846,7 @@ func (x *PlannedStep) String() string {
 func (*PlannedStep) ProtoMessage() {}
 
 func (x *PlannedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[62]
+	mi := &file_placement_metapb_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5797,7 +5859,7 @@ func (x *PlannedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedStep.ProtoReflect.Descriptor instead.
 func (*PlannedStep) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{62}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PlannedStep) GetKind() string {
@@ -5859,7 +5921,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[63]
+	mi := &file_placement_metapb_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5871,7 +5933,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[63]
+	mi := &file_placement_metapb_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5884,7 +5946,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{63}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Problem) GetCode() string {
@@ -5951,7 +6013,7 @@ type SummaryRequest struct {
 
 func (x *SummaryRequest) Reset() {
 	*x = SummaryRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[64]
+	mi := &file_placement_metapb_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5963,7 +6025,7 @@ func (x *SummaryRequest) String() string {
 func (*SummaryRequest) ProtoMessage() {}
 
 func (x *SummaryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[64]
+	mi := &file_placement_metapb_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5976,7 +6038,7 @@ func (x *SummaryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummaryRequest.ProtoReflect.Descriptor instead.
 func (*SummaryRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{64}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{65}
 }
 
 type TransferRequest struct {
@@ -5989,7 +6051,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[65]
+	mi := &file_placement_metapb_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6063,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[65]
+	mi := &file_placement_metapb_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6076,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{65}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *TransferRequest) GetShard() uint64 {
@@ -6043,7 +6105,7 @@ type AdminAnswer struct {
 
 func (x *AdminAnswer) Reset() {
 	*x = AdminAnswer{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[66]
+	mi := &file_placement_metapb_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6055,7 +6117,7 @@ func (x *AdminAnswer) String() string {
 func (*AdminAnswer) ProtoMessage() {}
 
 func (x *AdminAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[66]
+	mi := &file_placement_metapb_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6068,7 +6130,7 @@ func (x *AdminAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminAnswer.ProtoReflect.Descriptor instead.
 func (*AdminAnswer) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{66}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *AdminAnswer) GetSummary() *Summary {
@@ -6109,7 +6171,7 @@ type Summary struct {
 
 func (x *Summary) Reset() {
 	*x = Summary{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[67]
+	mi := &file_placement_metapb_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6121,7 +6183,7 @@ func (x *Summary) String() string {
 func (*Summary) ProtoMessage() {}
 
 func (x *Summary) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[67]
+	mi := &file_placement_metapb_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6134,7 +6196,7 @@ func (x *Summary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Summary.ProtoReflect.Descriptor instead.
 func (*Summary) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{67}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Summary) GetNodes() []*NodeHealth {
@@ -6156,7 +6218,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[68]
+	mi := &file_placement_metapb_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6168,7 +6230,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[68]
+	mi := &file_placement_metapb_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6181,7 +6243,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{68}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *NodeHealth) GetReport() *NodeReport {
@@ -6615,7 +6677,7 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\x04logs\x18\x03 \x01(\x03R\x04logs\x12 \n" +
 	"\vreclaimable\x18\x04 \x01(\x03R\vreclaimable\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\x03R\x04size\x12\x12\n" +
-	"\x04full\x18\x06 \x01(\bR\x04full\"\xb0\x05\n" +
+	"\x04full\x18\x06 \x01(\bR\x04full\"\xee\x05\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
@@ -6644,7 +6706,11 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\n" +
 	"last_index\x18\x15 \x01(\x04R\tlastIndex\x12\x1d\n" +
 	"\n" +
-	"applied_ms\x18\x16 \x01(\x03R\tappliedMs\"B\n" +
+	"applied_ms\x18\x16 \x01(\x03R\tappliedMs\x12<\n" +
+	"\tfollowers\x18\x17 \x03(\v2\x1e.quorate.placement.FollowerLagR\tfollowers\"8\n" +
+	"\vFollowerLag\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x15\n" +
+	"\x06lag_ms\x18\x02 \x01(\x03R\x05lagMs\"B\n" +
 	"\fReportAnswer\x12\x1a\n" +
 	"\baccepted\x18\x01 \x01(\bR\baccepted\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\x06R\x06leader\"\xa8\x02\n" +
@@ -6807,7 +6873,7 @@ func file_placement_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_placement_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_placement_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_placement_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_placement_metapb_meta_proto_goTypes = []any{
 	(TokenRole)(0),                 // 0: quorate.placement.TokenRole
 	(NodeState)(0),                 // 1: quorate.placement.NodeState
@@ -6870,24 +6936,25 @@ var file_placement_metapb_meta_proto_goTypes = []any{
 	(*NodeReport)(nil),             // 58: quorate.placement.NodeReport
 	(*DiskReport)(nil),             // 59: quorate.placement.DiskReport
 	(*ReplicaReport)(nil),          // 60: quorate.placement.ReplicaReport
-	(*ReportAnswer)(nil),           // 61: quorate.placement.ReportAnswer
-	(*AdminRequest)(nil),           // 62: quorate.placement.AdminRequest
-	(*ShardRequest)(nil),           // 63: quorate.placement.ShardRequest
-	(*ControlRequest)(nil),         // 64: quorate.placement.ControlRequest
-	(*ControlAnswer)(nil),          // 65: quorate.placement.ControlAnswer
-	(*Remains)(nil),                // 66: quorate.placement.Remains
-	(*RemainingReplica)(nil),       // 67: quorate.placement.RemainingReplica
-	(*PlannedStep)(nil),            // 68: quorate.placement.PlannedStep
-	(*Problem)(nil),                // 69: quorate.placement.Problem
-	(*SummaryRequest)(nil),         // 70: quorate.placement.SummaryRequest
-	(*TransferRequest)(nil),        // 71: quorate.placement.TransferRequest
-	(*AdminAnswer)(nil),            // 72: quorate.placement.AdminAnswer
-	(*Summary)(nil),                // 73: quorate.placement.Summary
-	(*NodeHealth)(nil),             // 74: quorate.placement.NodeHealth
-	(*kvpb.Keyspace)(nil),          // 75: quorate.kv.Keyspace
-	(*kvpb.ShardDescriptor)(nil),   // 76: quorate.kv.ShardDescriptor
-	(*kvpb.ReplicaDescriptor)(nil), // 77: quorate.kv.ReplicaDescriptor
-	(*kvpb.WireError)(nil),         // 78: quorate.kv.WireError
+	(*FollowerLag)(nil),            // 61: quorate.placement.FollowerLag
+	(*ReportAnswer)(nil),           // 62: quorate.placement.ReportAnswer
+	(*AdminRequest)(nil),           // 63: quorate.placement.AdminRequest
+	(*ShardRequest)(nil),           // 64: quorate.placement.ShardRequest
+	(*ControlRequest)(nil),         // 65: quorate.placement.ControlRequest
+	(*ControlAnswer)(nil),          // 66: quorate.placement.ControlAnswer
+	(*Remains)(nil),                // 67: quorate.placement.Remains
+	(*RemainingReplica)(nil),       // 68: quorate.placement.RemainingReplica
+	(*PlannedStep)(nil),            // 69: quorate.placement.PlannedStep
+	(*Problem)(nil),                // 70: quorate.placement.Problem
+	(*SummaryRequest)(nil),         // 71: quorate.placement.SummaryRequest
+	(*TransferRequest)(nil),        // 72: quorate.placement.TransferRequest
+	(*AdminAnswer)(nil),            // 73: quorate.placement.AdminAnswer
+	(*Summary)(nil),                // 74: quorate.placement.Summary
+	(*NodeHealth)(nil),             // 75: quorate.placement.NodeHealth
+	(*kvpb.Keyspace)(nil),          // 76: quorate.kv.Keyspace
+	(*kvpb.ShardDescriptor)(nil),   // 77: quorate.kv.ShardDescriptor
+	(*kvpb.ReplicaDescriptor)(nil), // 78: quorate.kv.ReplicaDescriptor
+	(*kvpb.WireError)(nil),         // 79: quorate.kv.WireError
 }
 var file_placement_metapb_meta_proto_depIdxs = []int32{
 	15,  // 0: quorate.placement.State.settings:type_name -> quorate.placement.Settings
@@ -6906,18 +6973,18 @@ var file_placement_metapb_meta_proto_depIdxs = []int32{
 	7,   // 13: quorate.placement.State.rules:type_name -> quorate.placement.Rule
 	8,   // 14: quorate.placement.Rule.placement:type_name -> quorate.placement.PlacementPart
 	9,   // 15: quorate.placement.Rule.keyspace:type_name -> quorate.placement.KeyspacePart
-	75,  // 16: quorate.placement.KeyspacePart.wanted:type_name -> quorate.kv.Keyspace
-	75,  // 17: quorate.placement.SetKeyspace.wanted:type_name -> quorate.kv.Keyspace
-	75,  // 18: quorate.placement.SettleKeyspace.wanted:type_name -> quorate.kv.Keyspace
+	76,  // 16: quorate.placement.KeyspacePart.wanted:type_name -> quorate.kv.Keyspace
+	76,  // 17: quorate.placement.SetKeyspace.wanted:type_name -> quorate.kv.Keyspace
+	76,  // 18: quorate.placement.SettleKeyspace.wanted:type_name -> quorate.kv.Keyspace
 	0,   // 19: quorate.placement.Grant.role:type_name -> quorate.placement.TokenRole
 	13,  // 20: quorate.placement.Token.grants:type_name -> quorate.placement.Grant
 	16,  // 21: quorate.placement.Settings.config:type_name -> quorate.placement.ClusterConfig
 	1,   // 22: quorate.placement.Node.state:type_name -> quorate.placement.NodeState
-	76,  // 23: quorate.placement.Shard.current:type_name -> quorate.kv.ShardDescriptor
+	77,  // 23: quorate.placement.Shard.current:type_name -> quorate.kv.ShardDescriptor
 	2,   // 24: quorate.placement.Shard.state:type_name -> quorate.placement.ShardState
-	76,  // 25: quorate.placement.Shard.initial:type_name -> quorate.kv.ShardDescriptor
-	77,  // 26: quorate.placement.Move.add:type_name -> quorate.kv.ReplicaDescriptor
-	77,  // 27: quorate.placement.Move.remove:type_name -> quorate.kv.ReplicaDescriptor
+	77,  // 25: quorate.placement.Shard.initial:type_name -> quorate.kv.ShardDescriptor
+	78,  // 26: quorate.placement.Move.add:type_name -> quorate.kv.ReplicaDescriptor
+	78,  // 27: quorate.placement.Move.remove:type_name -> quorate.kv.ReplicaDescriptor
 	3,   // 28: quorate.placement.Move.reason:type_name -> quorate.placement.MoveReason
 	4,   // 29: quorate.placement.Merge.stage:type_name -> quorate.placement.MergeStage
 	6,   // 30: quorate.placement.Image.state:type_name -> quorate.placement.State
@@ -6960,10 +7027,10 @@ var file_placement_metapb_meta_proto_depIdxs = []int32{
 	17,  // 67: quorate.placement.FoundCluster.founder:type_name -> quorate.placement.Node
 	17,  // 68: quorate.placement.RegisterNode.node:type_name -> quorate.placement.Node
 	1,   // 69: quorate.placement.SetNodeState.state:type_name -> quorate.placement.NodeState
-	76,  // 70: quorate.placement.CreateShards.shards:type_name -> quorate.kv.ShardDescriptor
+	77,  // 70: quorate.placement.CreateShards.shards:type_name -> quorate.kv.ShardDescriptor
 	51,  // 71: quorate.placement.ReportDescriptors.reports:type_name -> quorate.placement.DescriptorReport
-	76,  // 72: quorate.placement.DescriptorReport.shard:type_name -> quorate.kv.ShardDescriptor
-	78,  // 73: quorate.placement.Result.error:type_name -> quorate.kv.WireError
+	77,  // 72: quorate.placement.DescriptorReport.shard:type_name -> quorate.kv.ShardDescriptor
+	79,  // 73: quorate.placement.Result.error:type_name -> quorate.kv.WireError
 	17,  // 74: quorate.placement.Result.node:type_name -> quorate.placement.Node
 	24,  // 75: quorate.placement.Result.operation:type_name -> quorate.placement.Operation
 	16,  // 76: quorate.placement.Result.config:type_name -> quorate.placement.ClusterConfig
@@ -6975,40 +7042,41 @@ var file_placement_metapb_meta_proto_depIdxs = []int32{
 	17,  // 82: quorate.placement.JoinAnswer.node:type_name -> quorate.placement.Node
 	57,  // 83: quorate.placement.JoinAnswer.addresses:type_name -> quorate.placement.NodeAddress
 	60,  // 84: quorate.placement.NodeReport.replicas:type_name -> quorate.placement.ReplicaReport
-	69,  // 85: quorate.placement.NodeReport.problems:type_name -> quorate.placement.Problem
+	70,  // 85: quorate.placement.NodeReport.problems:type_name -> quorate.placement.Problem
 	59,  // 86: quorate.placement.NodeReport.disk:type_name -> quorate.placement.DiskReport
 	51,  // 87: quorate.placement.ReplicaReport.leads:type_name -> quorate.placement.DescriptorReport
-	69,  // 88: quorate.placement.ReplicaReport.problem:type_name -> quorate.placement.Problem
-	70,  // 89: quorate.placement.AdminRequest.summary:type_name -> quorate.placement.SummaryRequest
-	71,  // 90: quorate.placement.AdminRequest.transfer:type_name -> quorate.placement.TransferRequest
-	63,  // 91: quorate.placement.AdminRequest.shard:type_name -> quorate.placement.ShardRequest
-	64,  // 92: quorate.placement.AdminRequest.control:type_name -> quorate.placement.ControlRequest
-	5,   // 93: quorate.placement.ShardRequest.action:type_name -> quorate.placement.ShardAction
-	77,  // 94: quorate.placement.ShardRequest.server:type_name -> quorate.kv.ReplicaDescriptor
-	76,  // 95: quorate.placement.ShardRequest.right:type_name -> quorate.kv.ShardDescriptor
-	75,  // 96: quorate.placement.ShardRequest.keyspace:type_name -> quorate.kv.Keyspace
-	16,  // 97: quorate.placement.ControlRequest.config:type_name -> quorate.placement.ClusterConfig
-	32,  // 98: quorate.placement.ControlRequest.create_token:type_name -> quorate.placement.CreateToken
-	29,  // 99: quorate.placement.ControlRequest.rule:type_name -> quorate.placement.SetRule
-	10,  // 100: quorate.placement.ControlRequest.keyspace:type_name -> quorate.placement.SetKeyspace
-	24,  // 101: quorate.placement.ControlAnswer.operation:type_name -> quorate.placement.Operation
-	24,  // 102: quorate.placement.ControlAnswer.operations:type_name -> quorate.placement.Operation
-	68,  // 103: quorate.placement.ControlAnswer.steps:type_name -> quorate.placement.PlannedStep
-	69,  // 104: quorate.placement.ControlAnswer.problems:type_name -> quorate.placement.Problem
-	16,  // 105: quorate.placement.ControlAnswer.config:type_name -> quorate.placement.ClusterConfig
-	14,  // 106: quorate.placement.ControlAnswer.token:type_name -> quorate.placement.Token
-	66,  // 107: quorate.placement.ControlAnswer.remains:type_name -> quorate.placement.Remains
-	67,  // 108: quorate.placement.Remains.replicas:type_name -> quorate.placement.RemainingReplica
-	73,  // 109: quorate.placement.AdminAnswer.summary:type_name -> quorate.placement.Summary
-	77,  // 110: quorate.placement.AdminAnswer.members:type_name -> quorate.kv.ReplicaDescriptor
-	65,  // 111: quorate.placement.AdminAnswer.control:type_name -> quorate.placement.ControlAnswer
-	74,  // 112: quorate.placement.Summary.nodes:type_name -> quorate.placement.NodeHealth
-	58,  // 113: quorate.placement.NodeHealth.report:type_name -> quorate.placement.NodeReport
-	114, // [114:114] is the sub-list for method output_type
-	114, // [114:114] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	70,  // 88: quorate.placement.ReplicaReport.problem:type_name -> quorate.placement.Problem
+	61,  // 89: quorate.placement.ReplicaReport.followers:type_name -> quorate.placement.FollowerLag
+	71,  // 90: quorate.placement.AdminRequest.summary:type_name -> quorate.placement.SummaryRequest
+	72,  // 91: quorate.placement.AdminRequest.transfer:type_name -> quorate.placement.TransferRequest
+	64,  // 92: quorate.placement.AdminRequest.shard:type_name -> quorate.placement.ShardRequest
+	65,  // 93: quorate.placement.AdminRequest.control:type_name -> quorate.placement.ControlRequest
+	5,   // 94: quorate.placement.ShardRequest.action:type_name -> quorate.placement.ShardAction
+	78,  // 95: quorate.placement.ShardRequest.server:type_name -> quorate.kv.ReplicaDescriptor
+	77,  // 96: quorate.placement.ShardRequest.right:type_name -> quorate.kv.ShardDescriptor
+	76,  // 97: quorate.placement.ShardRequest.keyspace:type_name -> quorate.kv.Keyspace
+	16,  // 98: quorate.placement.ControlRequest.config:type_name -> quorate.placement.ClusterConfig
+	32,  // 99: quorate.placement.ControlRequest.create_token:type_name -> quorate.placement.CreateToken
+	29,  // 100: quorate.placement.ControlRequest.rule:type_name -> quorate.placement.SetRule
+	10,  // 101: quorate.placement.ControlRequest.keyspace:type_name -> quorate.placement.SetKeyspace
+	24,  // 102: quorate.placement.ControlAnswer.operation:type_name -> quorate.placement.Operation
+	24,  // 103: quorate.placement.ControlAnswer.operations:type_name -> quorate.placement.Operation
+	69,  // 104: quorate.placement.ControlAnswer.steps:type_name -> quorate.placement.PlannedStep
+	70,  // 105: quorate.placement.ControlAnswer.problems:type_name -> quorate.placement.Problem
+	16,  // 106: quorate.placement.ControlAnswer.config:type_name -> quorate.placement.ClusterConfig
+	14,  // 107: quorate.placement.ControlAnswer.token:type_name -> quorate.placement.Token
+	67,  // 108: quorate.placement.ControlAnswer.remains:type_name -> quorate.placement.Remains
+	68,  // 109: quorate.placement.Remains.replicas:type_name -> quorate.placement.RemainingReplica
+	74,  // 110: quorate.placement.AdminAnswer.summary:type_name -> quorate.placement.Summary
+	78,  // 111: quorate.placement.AdminAnswer.members:type_name -> quorate.kv.ReplicaDescriptor
+	66,  // 112: quorate.placement.AdminAnswer.control:type_name -> quorate.placement.ControlAnswer
+	75,  // 113: quorate.placement.Summary.nodes:type_name -> quorate.placement.NodeHealth
+	58,  // 114: quorate.placement.NodeHealth.report:type_name -> quorate.placement.NodeReport
+	115, // [115:115] is the sub-list for method output_type
+	115, // [115:115] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_placement_metapb_meta_proto_init() }
@@ -7047,7 +7115,7 @@ func file_placement_metapb_meta_proto_init() {
 		(*Command_DropKeyspace)(nil),
 		(*Command_SettleKeyspace)(nil),
 	}
-	file_placement_metapb_meta_proto_msgTypes[56].OneofWrappers = []any{
+	file_placement_metapb_meta_proto_msgTypes[57].OneofWrappers = []any{
 		(*AdminRequest_Summary)(nil),
 		(*AdminRequest_Transfer)(nil),
 		(*AdminRequest_Shard)(nil),
@@ -7059,7 +7127,7 @@ func file_placement_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_placement_metapb_meta_proto_rawDesc), len(file_placement_metapb_meta_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   69,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

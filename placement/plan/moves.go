@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/placement/internal/lag"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
 )
@@ -120,18 +121,23 @@ func (v *clusterView) canTakeOver(s *shardView, r *kvpb.ReplicaDescriptor) bool 
 		return false // a node that missed a report may have died, and while it is asked to take over, the shard accepts no writes
 	}
 	report := v.in.replicaReport(kv.NodeID(r.Node), s.id)
-	return report != nil && report.Failure == "" && report.Role == string(kv.RoleFollower) && v.recent(s, report)
+	return report != nil && report.Failure == "" && report.Role == string(kv.RoleFollower) && v.recent(s, r.Node, report)
 }
 
 func (v *clusterView) caughtUp(s *shardView, r *kvpb.ReplicaDescriptor) bool {
 	report := v.in.replicaReport(kv.NodeID(r.Node), s.id)
-	return report.GetIncarnation() == r.Incarnation && report.Failure == "" && report.AppliedIndex > 0 && v.recent(s, report)
+	return report.GetIncarnation() == r.Incarnation && report.Failure == "" && report.AppliedIndex > 0 && v.recent(s, r.Node, report)
 }
 
-// recent reports whether a replica lags its leader by little.
-func (v *clusterView) recent(s *shardView, r *metapb.ReplicaReport) bool {
-	lead := v.in.replicaReport(v.in.Leads[s.id].Node, s.id)
-	return r.AppliedIndex+catchUpEntries >= lead.GetCommitIndex()
+// recent reports whether the replica on a node lags its leader by little. Entries are a poor measure: a few may be
+// large, and a busy shard commits many between two reports. So they only stand in for a lag that was not measured.
+func (v *clusterView) recent(s *shardView, node uint64, r *metapb.ReplicaReport) bool {
+	lead := v.in.leaderReport(s.id)
+	behind, measured := lag.Of(lead, kv.NodeID(node))
+	if measured && r.Term == lead.Term {
+		return behind <= kv.ReplicaLagMax && r.Received == 0 && r.AppliedIndex+catchUpEntries >= r.CommitIndex
+	}
+	return behind <= kv.ReplicaLagMax && r.AppliedIndex+catchUpEntries >= lead.GetCommitIndex()
 }
 
 func (v *clusterView) ask(kind StepKind, s *shardView, r *kvpb.ReplicaDescriptor) {

@@ -46,6 +46,7 @@ var problemFinders = []func(*findings){
 	(*findings).disks,
 	(*findings).failedReplicas,
 	(*findings).replicas,
+	(*findings).laggingReplicas,
 	(*findings).leavingNodes,
 	(*findings).cluster,
 	(*findings).rules,

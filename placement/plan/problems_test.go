@@ -122,6 +122,9 @@ func (w *planWorld) harm(t *testing.T, cmd string, f []string) bool {
 	case "unready":
 		r := w.in.replicaReport(kv.NodeID(metatest.Number(f[1])), shard)
 		r.Role, r.Term = string(kv.RoleLeader), 7
+	case "lag":
+		lead := w.in.leaderReport(shard)
+		lead.Followers = []*metapb.FollowerLag{{Node: metatest.Number(f[1]), LagMs: span(f[2]).Milliseconds()}}
 	case "empty":
 		shard = kv.ShardID(metatest.Number(f[1]))
 		w.in.replicaReport(kv.NodeID(metatest.Number(f[0])), shard).AppliedIndex = 0

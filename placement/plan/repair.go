@@ -349,7 +349,7 @@ func (v *clusterView) leaveMeta() []Step {
 			continue
 		}
 		r := v.in.replicaReport(m.ID.Node, kv.MetaShard)
-		if r == nil || r.Failure != "" || r.AppliedIndex+catchUpEntries < v.in.Commit {
+		if r == nil || r.Failure != "" || r.AppliedIndex+catchUpEntries < v.in.Commit || v.in.lags(m.ID.Node, kv.MetaShard) {
 			continue
 		}
 		may = append(may, n)
@@ -361,7 +361,7 @@ func (v *clusterView) leaveMeta() []Step {
 }
 
 // metaQuorumWithout reports whether the meta shard's voters, less one, have a
-// living majority.
+// majority that lives and does not lag.
 func (v *clusterView) metaQuorumWithout(less kv.NodeID) bool {
 	all, alive := 0, 0
 	for _, m := range v.in.Members {
@@ -369,7 +369,7 @@ func (v *clusterView) metaQuorumWithout(less kv.NodeID) bool {
 			continue
 		}
 		all++
-		if n := v.byID[uint64(m.ID.Node)]; n != nil && n.alive {
+		if n := v.byID[uint64(m.ID.Node)]; n != nil && n.alive && !v.in.lags(m.ID.Node, kv.MetaShard) {
 			alive++
 		}
 	}

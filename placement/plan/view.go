@@ -279,12 +279,12 @@ func (s *shardView) voterOn(node uint64) *kvpb.ReplicaDescriptor {
 }
 
 // quorumWithout reports whether the voters of a shard, less one node and plus
-// another (0 = none), have a living majority.
+// another (0 = none), have a majority that lives and does not lag.
 func (v *clusterView) quorumWithout(s *shardView, less, plus uint64) bool {
 	all, alive := 0, 0
 	count := func(node uint64) {
 		all++
-		if n := v.byID[node]; n != nil && n.alive && v.failure(node, s.id) == "" {
+		if n := v.byID[node]; n != nil && n.alive && v.failure(node, s.id) == "" && !v.in.lags(kv.NodeID(node), s.id) {
 			alive++
 		}
 	}

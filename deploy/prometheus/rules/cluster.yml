@@ -87,6 +87,15 @@ groups:
           description: "Until it has caught up, it does not protect new writes. If it stays behind, its disk or its link is too slow."
           command: quorate shards
 
+      - alert: QuorateFollowerBehind
+        expr: max without (shard) (quorate_shard_follower_lag_seconds) > 5
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A follower of a shard that {{ $labels.instance }} leads is {{ $value | humanizeDuration }} behind"
+          description: "If another replica fails, writes may wait until it has caught up. Its node is down, or its link or disk is too slow."
+          command: quorate problems
+
       - alert: QuorateReplicaFailed
         expr: quorate_shard_failed == 1
         labels: {severity: critical}

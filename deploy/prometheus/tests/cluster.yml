@@ -192,6 +192,27 @@ tests:
               description: "Until it has caught up, it does not protect new writes. If it stays behind, its disk or its link is too slow."
               command: "quorate shards"
 
+  # A follower of node1 stays behind. One of node2 is only distant, and one of node3 catches up.
+  - name: QuorateFollowerBehind
+    interval: 10s
+    input_series:
+      - {series: 'quorate_shard_follower_lag_seconds{instance="node1:7001", shard="2"}', values: '40x60'}
+      - {series: 'quorate_shard_follower_lag_seconds{instance="node1:7001", shard="other"}', values: '9x60'}
+      - {series: 'quorate_shard_follower_lag_seconds{instance="node2:7001", shard="3"}', values: '0.5x60'}
+      - {series: 'quorate_shard_follower_lag_seconds{instance="node3:7001", shard="4"}', values: '30x6 0x54'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: QuorateFollowerBehind
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: QuorateFollowerBehind
+        exp_alerts:
+          - exp_labels: {severity: "warning", instance: "node1:7001"}
+            exp_annotations:
+              summary: "A follower of a shard that node1:7001 leads is 40s behind"
+              description: "If another replica fails, writes may wait until it has caught up. Its node is down, or its link or disk is too slow."
+              command: "quorate problems"
+
   # One replica fails; that is bad enough at once.
   - name: QuorateReplicaFailed
     interval: 10s

@@ -4,9 +4,16 @@ import { loadOf } from './load.js';
 import { meter } from './sheet.js';
 import { bytes, count, number, rate, span, until } from './words.js';
 
-const WORDS = { lead: 'leader', copy: 'copy', gone: 'no answer', fill: 'receives a copy', failed: 'stopped' };
+const WORDS = { lead: 'leader', copy: 'copy', gone: 'no answer', fill: 'receives a copy', failed: 'stopped', lags: 'behind' };
 
 const short = key => key.length > 12 ? '…' + key.slice(-11) : key;
+
+/**
+ * lagOf describes how far a copy is behind its leader.
+ * @param {{lag_ms: number}} replica
+ * @returns {string}
+ */
+const lagOf = replica => `${span(replica.lag_ms)} behind`;
 
 export class Board {
   constructor(root) { this.root = root; this.rows = new Map(); this.heads = new Map(); this.open = null; this.found = null; this.cols = ''; }
@@ -17,6 +24,7 @@ export class Board {
     if (!r) return '';
     if (!n.alive) return 'gone';
     if (r.failure) return 'failed';
+    if (r.voter && r.lagging) return 'lags';
     return s.leader === n.id ? 'lead' : r.voter ? 'copy' : 'fill';
   }
 
@@ -98,6 +106,7 @@ export class Board {
       }
       td.classList.toggle('dead', !n.alive);
       if (state === 'lead' || state === 'copy') write(td.querySelector('.word'), this.found === s.id ? short(this.key) : WORDS[state]);
+      if (state === 'lags') write(td.querySelector('.word'), lagOf(s.replicas.find(r => r.node === n.id)));
       if (state === 'fill') {
         const part = s.change?.progress;
         td.firstChild.firstChild.style.transform = `scaleX(${part ?? 0})`;
@@ -141,13 +150,14 @@ export class Board {
   /** explain fills the row that opens under a shard: what an operator asks next, and the commands. */
   explain(d, s) {
     const td = this.detail.firstChild, name = id => d.nodes.find(n => n.id === id)?.name;
-    const state = JSON.stringify([s.id, s.leader, s.replicas.map(r => [r.node, r.voter, d.alive.has(r.node)])]);
+    const state = JSON.stringify([s.id, s.leader, s.replicas.map(r => [r.node, r.voter, r.lagging, d.alive.has(r.node)])]);
     const top = Math.max(...s.replicas.map(r => r.applied_index));
-    const behind = r => !d.alive.has(r.node) ? 'no answer' : r.failure ? r.failure : r.applied_index === top ? 'up to date' : `${number(top - r.applied_index)} changes behind`;
+    const behind = r => !d.alive.has(r.node) ? 'no answer' : r.failure ? r.failure : r.lagging ? lagOf(r)
+      : r.applied_index === top ? 'up to date' : `${number(top - r.applied_index)} changes behind`;
     const order = [...s.replicas].sort((a, b) => (b.node === s.leader) - (a.node === s.leader) || b.applied_index - a.applied_index);
     if (td.dataset.for !== state) { // built anew only when its shape changes, so that a selected command stays selected
       td.dataset.for = state;
-      const next = order.find(r => r.voter && r.node !== s.leader && d.alive.has(r.node));
+      const next = order.find(r => r.voter && !r.lagging && r.node !== s.leader && d.alive.has(r.node));
       td.replaceChildren(h('div', { class: 'facts' }, h('p'), h('ul', {}, order.map(r => h('li', {}, h('b', {}, name(r.node)), h('span')))),
         h('ul', { class: 'commands' }, next && h('li', {}, `Let ${name(next.node)} lead`, command(`quorate shards transfer ${s.id} ${name(next.node)}`)),
           h('li', {}, 'Cut it in two', command(`quorate shards split ${s.id}`)))));

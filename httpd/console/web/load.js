@@ -42,7 +42,7 @@ export function busyShards(shards, total, load, before) {
  * @returns {boolean}
  */
 export function needsAttention(shard, alive, copies) {
-  const living = shard.replicas.filter(r => r.voter && alive.has(r.node) && !r.failure).length;
+  const living = shard.replicas.filter(r => r.voter && alive.has(r.node) && !r.failure && !r.lagging).length;
   return Boolean(shard.change) || !alive.has(shard.leader) || living < copies;
 }
 
