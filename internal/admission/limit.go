@@ -32,8 +32,10 @@ const (
 	smoothing = 250 * time.Millisecond
 	// lackKept is how long a lack counts after it was reported.
 	lackKept = time.Second
-	// A node counts as strained once the delay has been severe for strainAfter, and for strainKept afterwards.
-	strainAfter, strainKept = 600 * time.Millisecond, 2 * time.Second
+	// lastingSamples is over how many samples the lasting delay is averaged.
+	lastingSamples = 10
+	// strainKept is how long a node counts as strained after the last sign of it.
+	strainKept = 2 * time.Second
 	// forgetAfter is how long a limit is kept that no request has had to wait for.
 	forgetAfter = 10 * time.Second
 
@@ -68,8 +70,8 @@ type limiter struct {
 	usedAt   time.Time // when a request last had to wait
 	shields  bool      // see latencyShielded
 
-	severeSince time.Time // zero unless the last sample has confirmed a severe delay
-	strainedAt  time.Time
+	lasting    time.Duration // see noteStrain
+	strainedAt time.Time
 
 	period
 }
@@ -91,7 +93,7 @@ func newLimiter(processors int) limiter {
 
 // resume begins to measure after a time without samples.
 func (l *limiter) resume(now time.Time) {
-	l.period, l.severeSince = period{began: now}, time.Time{}
+	l.period, l.lasting = period{began: now}, 0
 	l.forget(now)
 }
 
@@ -124,21 +126,18 @@ func (l *limiter) saturated(now time.Time) bool {
 // strained reports whether the node, or one that it forwards to, has lately been very short of CPU time.
 func (l *limiter) strained(now time.Time) bool { return now.Sub(l.strainedAt) < strainKept }
 
-// noteStrain judges a sample. One late sample raises the average for a while, but may only mean that the whole
-// process was paused, as happens on shared machines. A lack of CPU time delays the following samples too.
+// noteStrain adds a sample to the lasting delay, an average that no single sample can make severe. One late sample
+// may only mean that the whole process was paused, as happens on shared machines.
 func (l *limiter) noteStrain(now time.Time, delay time.Duration, waiting bool) {
-	switch {
-	case delay <= delayBusy || l.delay <= delaySevere:
-		l.severeSince = time.Time{}
-	case l.severeSince.IsZero():
-		l.severeSince = now
-	case now.Sub(l.severeSince) >= strainAfter:
-		l.strainedAt = now
-	}
-	if waiting && l.strained(now) { // the limit itself may be what keeps the delay low
+	l.lasting += (min(delay, delayMax) - l.lasting) / lastingSamples
+	held := waiting && l.strained(now) && l.late() // the limit may be what keeps the delay from being severe
+	if l.lasting > delaySevere || held {
 		l.strainedAt = now
 	}
 }
+
+// late reports whether the lasting delay is at least half of a severe one.
+func (l *limiter) late() bool { return l.lasting > delaySevere/2 }
 
 // lack returns what a saturated node is shortest of.
 func (l *limiter) lack(now time.Time) Lack {

@@ -108,7 +108,7 @@ func (q *Queue) parkLocked(v *Visit, now time.Time) {
 		t.untimed = true
 	case q.limiter.strained(now):
 		return
-	case v.step.Idle < idleLong && !q.limiter.severeSince.IsZero(): // the shard may be silent because of this node
+	case v.step.Idle < idleLong && q.limiter.late(): // the shard may be silent because of this node
 		return
 	}
 	t.releaseLocked()

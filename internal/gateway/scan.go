@@ -124,6 +124,7 @@ func (r *Request) takePage(key []byte, want int64) int64 {
 	if c := r.client; c != nil {
 		free = min(free, c.answers.free())
 	}
+	r.pacedByShard = true
 	if q := r.g.opts.Queue; q.HoldsBytes() {
 		if ofShard, waiting := q.BytesFree(r.g.shardOf(key)); waiting {
 			free = min(free, ofShard)
