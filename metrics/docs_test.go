@@ -10,7 +10,7 @@ import (
 )
 
 // seriesPerReplica is what docs/metrics.md says that each replica costs.
-const seriesPerReplica = 116
+const seriesPerReplica = 117
 
 const (
 	docPath  = "../docs/metrics.md"

@@ -198,8 +198,8 @@ func replicaReadings() []reading[Replica] {
 				}
 				return float64(r.Status.CommitIndex - r.Status.AppliedIndex)
 			}),
-		gauge("quorate_shard_follower_lag_seconds", "Age of the oldest committed entry that a voter lacks; 0 unless the replica here leads.",
-			followerLag),
+		gauge("quorate_shard_follower_lag_seconds",
+			"Age of the oldest committed entry that a voter lacks; 0 unless the replica here leads.", followerLag),
 		gauge("quorate_shard_keys", "Keys in the shard as of what is applied here.",
 			func(r *Replica) float64 { return float64(r.Keys) }),
 		gauge("quorate_shard_bytes", "Bytes of keys and values of all versions kept, as of what is applied here.",

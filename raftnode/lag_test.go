@@ -57,7 +57,7 @@ func TestLeaderDoesNotCountOnAFollowerThatLacksOneOldEntry(t *testing.T) {
 		l := c.leader()
 		c.converged()
 		slow, well := l.others()[0], l.others()[1]
-		c.net.SetFilter(func(_, to kv.NodeID, _ peer.Method, req []byte) bool { return to == slow.Node && len(req) > 5000 })
+		c.net.SetFilter(func(_, to kv.NodeID, _ peer.Method, req []byte) bool { return to != slow.Node || len(req) < 5000 })
 		c.mustPut(l, "k", strings.Repeat("v", 10_000))
 		pause(10 * time.Second)
 		if lags := l.Status().Lags; lags[slow].Round(time.Second) != 10*time.Second || lags[well] != 0 {

@@ -12,7 +12,7 @@ rule_files:
 scrape_configs:
   - job_name: quorate
     metrics_path: /metrics
-    # Without this, each replica has 116 series. Nodes of release 0.3.0 and before refuse it.
+    # Without this, each replica has 117 series. Nodes of release 0.3.0 and before refuse it.
     params: {summary: ["true"]}
     authorization:
       credentials_file: /prometheus/token

@@ -40,7 +40,7 @@ var arrows = map[string][]string{
 	"placement/meta":           {"kv", "placement/metapb", "internal/access"},
 	"placement/metapb":         {"kv"},
 	"placement/metatest":       {"kv", "placement/metapb"},
-	"placement/plan":           {"kv", "placement/meta", "placement/metapb"},
+	"placement/plan":           {"kv", "placement/meta", "placement/metapb", "placement/internal/lag"},
 	"httpd":                    {"kv", "internal/access", "internal/gateway", "internal/history", "internal/load", "internal/timing", "internal/profile"},
 	"httpd/h1":                 {"internal/socket"},
 	"httpd/console":            {},
