@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/kv"
@@ -18,9 +19,9 @@ import (
 )
 
 const (
-	// stopPolls and stopPoll bound the wait for fresh reports: every node sends three in that time.
-	stopPolls = 11
-	stopPoll  = plan.ReportEvery / 3
+	// stopWait bounds the wait for fresh reports, apart from round trips: every node sends three in that time.
+	stopWait = plan.ReportEvery * 7 / 2
+	stopPoll = plan.ReportEvery / 3
 	// stopShardsNamed is how many shards a refusal lists.
 	stopShardsNamed = 8
 )
@@ -38,7 +39,8 @@ func (c *Control) OKToStop(ctx context.Context, node kv.NodeID) error {
 	verdict := error(kv.Errorf(kv.CodeUnavailable, kv.OutcomeNone,
 		"cannot tell whether stopping is safe: this node reaches no leader of the meta shard; see 'quorate problems'"))
 	unknown := verdict
-	for poll := range stopPolls {
+	wait := stopWait + 4*farthest(c.agent.peers)
+	for began := time.Now(); time.Since(began) < wait; {
 		if summary := c.views.current(ctx); summary == nil {
 			verdict = unknown
 		} else if check.before == nil {
@@ -48,11 +50,11 @@ func (c *Control) OKToStop(ctx context.Context, node kv.NodeID) error {
 			check.state, check.metaMembers, check.now = c.fresh(ctx), status.Members, healthByNode(summary)
 			allReported := check.noteFirstReports()
 			verdict = check.verdict()
-			if verdict == nil && (allReported || poll >= stopPolls/2) { // a leader's report may still show a lag
+			if verdict == nil && (allReported || time.Since(began) >= wait/2) { // a leader's report may still show a lag
 				return nil
 			}
 		}
-		if !pause.For(ctx, stopPoll+farthest(c.agent.peers)/2) {
+		if !pause.For(ctx, stopPoll) {
 			return verdict
 		}
 	}
