@@ -129,10 +129,10 @@ func (a *attempts) nextVoter(d *kvpb.ShardDescriptor) kv.NodeID {
 }
 
 // forward makes an attempt at another node, and ends it early if the shard turns out to have a
-// new leader.
-func (a *attempts) forward(ctx context.Context, d *kvpb.ShardDescriptor, node kv.NodeID, attempt func(context.Context) error) error {
+// new leader. bytes is the size of the request: a second copy would only queue behind the first.
+func (a *attempts) forward(ctx context.Context, d *kvpb.ShardDescriptor, node kv.NodeID, bytes int, attempt func(context.Context) error) error {
 	a.sent = time.Now()
-	p := a.r.pollLeader(ctx, d, node, a.timeout())
+	p := a.r.pollLeader(ctx, d, node, a.timeout()+time.Duration(bytes/largeBytes)*time.Second)
 	err := attempt(p.ctx)
 	a.newLeader = p.stop() && err != nil
 	return err

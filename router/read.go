@@ -104,7 +104,7 @@ func (r *Router) readLatest(ctx context.Context, a *attempts, d *kvpb.ShardDescr
 	}
 	msg := &routerpb.ForwardRead{Shard: d.Shard, Linearizable: true, Request: req}
 	var resp *kvpb.ReadResponse
-	err = a.forward(ctx, d, node, func(ctx context.Context) (err error) {
+	err = a.forward(ctx, d, node, 0, func(ctx context.Context) (err error) {
 		resp, err = r.sendRead(ctx, node, msg)
 		return err
 	})

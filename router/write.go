@@ -193,7 +193,7 @@ func (r *Router) propose(ctx context.Context, a *attempts, d *kvpb.ShardDescript
 	if node == r.self {
 		answer, err = r.proposeHere(ctx, shard, p)
 	} else {
-		err = a.forward(ctx, d, node, func(ctx context.Context) (err error) {
+		err = a.forward(ctx, d, node, len(p.Data), func(ctx context.Context) (err error) {
 			answer, err = r.forwardPropose(ctx, node, shard, p)
 			return err
 		})

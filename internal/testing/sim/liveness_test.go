@@ -38,3 +38,21 @@ func livenessConfig(seed uint64) Config {
 	}
 	return config
 }
+
+func init() {
+	slow := Config{Shards: 1, Groups: 1, Liveness: Liveness{Shipped: true, Bandwidth: 5e6 / 8}}
+	scenarios = append(scenarios, scenario{"large-value-through-a-follower", slow, largeThroughFollower})
+}
+
+// largeThroughFollower: a value needs longer on a link than the timeout of a forwarded request, and than the
+// leader's lease. It crosses each link once, and the leader remains.
+func largeThroughFollower(s *stage) {
+	const size = 2e6
+	time.Sleep(10 * time.Second) // leaders are placed
+	leader, others := s.leader()
+	before, term := s.net.Counters().Bytes, s.replica(leader).Status().Term
+	s.expect(others[0].put("s00/large", make([]byte, size), 10*time.Second))
+	if sent, now := s.net.Counters().Bytes-before, s.replica(leader).Status().Term; sent > 3.5*size || now != term {
+		s.watch.violation("%d bytes were sent, and the term went from %d to %d", sent, term, now)
+	}
+}
