@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
+	"github.com/quorate-db/quorate/raftnode/internal/standing"
 	"github.com/quorate-db/quorate/raftnode/internal/wire"
 )
 
@@ -170,6 +172,27 @@ func (r *Replica) standEarly(gone kv.ServerID, term uint64) {
 		inst.TimeoutNow()
 	} else if inst.Role() == kv.RoleFollower {
 		r.host.shared.elections.leave(&r.turn)
+	}
+}
+
+// couldWinWith reports whether a replica may stand, and needs only the vote of one other.
+func couldWinWith(r *Replica, other kv.ServerID) bool {
+	own, _ := r.member(r.id)
+	theirs, _ := r.member(other)
+	return own.Voter && theirs.Voter && voters(r.members()) <= 3 && r.standing.get().MayCampaign() == standing.Allowed
+}
+
+// refusedVote saves an election timeout when two of three voters are left, and this one has refused the other. Either
+// its log is newer, or both have stood at once. It must not block.
+func refusedVote(r *Replica, inst *adapter.Instance, candidate kv.ServerID, b wire.Ballot, leaderSilent bool) {
+	r.refusedTerm.Store(b.Term)
+	if !b.Transfer || !leaderSilent || inst.Term() != b.Term || !couldWinWith(r, candidate) {
+		return
+	}
+	if inst.Role() == kv.RoleFollower {
+		r.host.later(0, func() { r.standEarly(kv.ServerID{}, b.Term) })
+	} else if cmp.Or(cmp.Compare(inst.LastIndex(), b.LastIndex), cmp.Compare(r.id.Node, candidate.Node)) > 0 {
+		inst.StandAgain(b.Term)
 	}
 }
 

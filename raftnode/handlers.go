@@ -3,7 +3,6 @@ package raftnode
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
@@ -137,7 +136,8 @@ func (r *Replica) handleVote(e wire.Envelope, in *wire.Reader, reply func([]byte
 		return r.errStopped()
 	}
 	_, left := leaderTimeout(r, inst)
-	return inst.HandleVote(e, b, r.members(), left <= 0, onRefusal(reply, func() { r.refusedTerm.Store(b.Term) }))
+	silent := left <= 0
+	return inst.HandleVote(e, b, r.members(), silent, onRefusal(reply, func() { refusedVote(r, inst, e.From, b, silent) }))
 }
 
 func (r *Replica) handlePreVote(e wire.Envelope, in *wire.Reader, reply func([]byte, error)) error {
@@ -154,8 +154,7 @@ func (r *Replica) handlePreVote(e wire.Envelope, in *wire.Reader, reply func([]b
 	}
 	leader, left := leaderTimeout(r, inst)
 	members, term, silent := r.members(), inst.Term(), left <= 0
-	pair := slices.Contains(members, kv.Member{ID: e.From, Voter: true}) && slices.Contains(members, kv.Member{ID: r.id, Voter: true})
-	if silent && b.Term > term && pair && voters(members) <= 3 && r.standing.get().MayCampaign() == standing.Allowed {
+	if silent && b.Term > term && couldWinWith(r, e.From) {
 		// Only an older log is refused then. The two replicas are a majority without a leader, and this one can win.
 		reply = onRefusal(reply, func() { r.host.later(0, func() { r.standEarly(leader, term) }) })
 	}

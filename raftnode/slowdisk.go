@@ -168,8 +168,8 @@ func (h *Host) judgeDisk() {
 	h.disk.mu.Lock()
 	h.disk.slow, h.disk.slowUntil = own, time.Now().Add(writeRecent)
 	h.disk.mu.Unlock()
-	for r, voters := range answers {
-		r.yield(slices.DeleteFunc(voters, func(a voterAnswer) bool { return !fast(a) }))
+	for r, others := range answers {
+		r.yield(slices.DeleteFunc(others, func(a voterAnswer) bool { return !fast(a) }), voters(r.members())/2+1)
 	}
 }
 
@@ -193,9 +193,9 @@ func (h *Host) askOtherVoters(replicas []*Replica) map[*Replica][]voterAnswer {
 	return answers
 }
 
-// yield asks the most advanced of some voters to start an election, if this replica leads and they are
-// a majority without it. Unlike Transfer, it does not need Raft's main loop, which waits for the disk.
-func (r *Replica) yield(fast []voterAnswer) {
+// yield asks the most advanced of some voters to start an election, if this replica leads and there are at
+// least so many. Unlike Transfer, it does not need Raft's main loop, which waits for the disk.
+func (r *Replica) yield(fast []voterAnswer, least int) {
 	_, term, leads := r.leading()
 	if !leads {
 		return
@@ -205,7 +205,7 @@ func (r *Replica) yield(fast []voterAnswer) {
 		return
 	}
 	fast = slices.DeleteFunc(fast, func(a voterAnswer) bool { return a.term != term })
-	if len(fast) <= voters(r.members())/2 {
+	if len(fast) < least {
 		return
 	}
 	best := fast[uint64(r.id.Shard)%uint64(len(fast))] // spreads the shards among equals

@@ -229,7 +229,7 @@ func TestLostChunkIsSentAgain(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				sent[ck.offset]++
-				if lost == 0 && ck.offset >= 3*snapshotChunkBytes {
+				if lost == 0 && ck.offset >= snapshotChunkBytes {
 					lost = ck.offset
 					return true
 				}

@@ -55,7 +55,7 @@ func (h *Host) checkLeaders(before map[*Replica]*standstill) map[*Replica]*stand
 		blamed := leads && s.causedBy(r, inst, voters)
 		// Two checks must agree: all replicas may need long for an entry, and one of them finishes first.
 		if blamed && s.blamed {
-			r.yield(voters)
+			r.yield(voters, 1) // it may reach voters that this node does not
 			r.logSeldom("this leader commits nothing; asking another replica to take over")
 		}
 		s.blamed = blamed

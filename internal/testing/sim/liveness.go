@@ -194,13 +194,11 @@ func (c *Cluster) resumeBound(core []*Node) time.Duration {
 	if c.net.Late(0) > 0 {
 		bound += lateWait
 	}
-	youngest := startWait
-	for _, n := range core {
-		n.mu.Lock()
-		youngest = min(youngest, time.Since(n.began))
-		n.mu.Unlock()
+	// Faults may have kept a process from that wait until now.
+	if slices.ContainsFunc(core, func(n *Node) bool { return n.crashedSince(0) }) {
+		bound += startWait
 	}
-	return bound + startWait - youngest
+	return bound
 }
 
 // majorityOf returns the machines of the core that vote in a shard, or nil unless they are a majority in each

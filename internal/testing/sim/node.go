@@ -44,23 +44,17 @@ type Node struct {
 
 	supervisors sync.WaitGroup
 
-	mu   sync.Mutex
-	id   kv.NodeID // of the data directory; zero before the first start
-	disk *disk
-	run  *server.Node
-	process
-	sick bool
-	over bool          // the run is over: no process may start
-	out  bool          // outside the cluster: no process starts until it joins
-	life int           // counts how often the disk was replaced by an empty one
-	quit chan struct{} // closed when the process that runs is being ended
-}
-
-// process describes a machine's newest process.
-type process struct {
-	gate  *gateway.Gateway
-	began time.Time
-	epoch int // counts crashes: output of a process after its crash is ignored
+	mu    sync.Mutex
+	id    kv.NodeID // of the data directory; zero before the first start
+	disk  *disk
+	run   *server.Node
+	gate  *gateway.Gateway // of the newest process
+	epoch int              // counts crashes: output of a process after its crash is ignored
+	sick  bool
+	over  bool          // the run is over: no process may start
+	out   bool          // outside the cluster: no process starts until it joins
+	life  int           // counts how often the disk was replaced by an empty one
+	quit  chan struct{} // closed when the process that runs is being ended
 }
 
 // clockError is how wrong a machine's clock is.
@@ -153,7 +147,6 @@ func (n *Node) Start() error {
 	d.lag.on.Store(true)
 	n.mu.Lock()
 	n.id, n.run, n.quit = run.Identity().Node(), run, quit
-	n.began = time.Now()
 	n.gate = gateway.New(gateway.Options{Data: run.Router(), Queue: run.Queue(), SlowLog: run.SlowLog()})
 	n.c.ids.Store(n.id, n.nameLocked())
 	n.mu.Unlock()

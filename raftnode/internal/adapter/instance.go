@@ -171,10 +171,12 @@ func (i *Instance) stepDown() {
 	if state != raft.Leader && state != raft.Candidate {
 		return
 	}
-	m := &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
-		Term:      i.raft.CurrentTerm(),
-	}
+	i.follow(i.raft.CurrentTerm())
+}
+
+// follow makes the server a follower in a term, without a leader.
+func (i *Instance) follow(term uint64) {
+	m := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term}
 	// A full inbox or one that closes is no loss: stop repeats it.
 	_ = i.inbox.deliver(m, 0, func(any, error) {})
 }
@@ -186,6 +188,13 @@ func (i *Instance) TimeoutNow() {
 	}
 	m := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	_ = i.inbox.deliver(m, 0, func(any, error) {}) // full: Raft is busy, its timeout does the same
+}
+
+// StandAgain ends a candidate's election of a term, and starts another. It skips a term, because only a later
+// one ends an election that TimeoutNow has started.
+func (i *Instance) StandAgain(term uint64) {
+	i.follow(term + 1)
+	i.TimeoutNow()
 }
 
 // Stop ends the run and returns when all of it has ended, in this order (R4): nothing more is

@@ -17,6 +17,7 @@ func TestWindowFollowsTheLink(t *testing.T) {
 			for _, rate := range []float64{50e6, 600e3, 10e6} {
 				for range 20 {
 					took := max(trip, time.Duration(float64(w.Bytes())/rate*float64(time.Second)))
+					time.Sleep(took)
 					w.Add(Sample{InFlight: w.Bytes(), Took: took, RoundTrip: trip, Target: target})
 				}
 				if share := float64(w.Bytes()) / (rate * (trip + target).Seconds()); share < 0.9 || share > 1.1 {

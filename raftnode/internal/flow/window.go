@@ -25,6 +25,7 @@ const (
 type Window struct {
 	bytes int
 	used  time.Time // when a sample last supported half of bytes
+	short time.Time // when the queue was last within its target
 }
 
 // Sample describes one acknowledgement.
@@ -57,8 +58,8 @@ func (w *Window) Add(s Sample) {
 		w.used = time.Now()
 	}
 	if queued <= s.Target {
-		w.bytes = min(max(current, fits), windowMax)
-	} else {
+		w.bytes, w.short = min(max(current, fits), windowMax), time.Now()
+	} else if time.Since(w.short) >= s.RoundTrip { // a queue that empties in each round trip comes from bursts
 		w.bytes = max(min(current, fits), current/2, windowMin)
 	}
 }
@@ -67,4 +68,4 @@ func (w *Window) Add(s Sample) {
 func (w *Window) Lost() { w.bytes = max(min(w.Bytes()/2, windowFirst), windowMin) }
 
 // MessageBytes returns the size of messages that keep the window full, up to limit.
-func (w *Window) MessageBytes(limit int) int { return min(w.Bytes()/4, limit) }
+func (w *Window) MessageBytes(limit int) int { return min(max(w.Bytes()/8, windowMin/4), limit) }
