@@ -18,8 +18,8 @@ import (
 const module = "github.com/quorate-db/quorate"
 
 // arrows lists, for each package, the packages of this repository that its non-test code may
-// import. An entry covers subpackages without their own entry. Everything may import kv and
-// internal/pause.
+// import. An entry covers subpackages without their own entry. Everything may import kv,
+// internal/pause and internal/invariants.
 var arrows = map[string][]string{
 	"kv":                       {"kv"},
 	"store":                    {"kv", "store", "internal/reread", "internal/staging"},
@@ -34,6 +34,7 @@ var arrows = map[string][]string{
 	"router":                   {"kv", "internal/admission", "router", "internal/proposal", "internal/timing"},
 	"router/internal/watch":    {"kv", "router/routerpb"},
 	"internal/pause":           {},
+	"internal/invariants":      {},
 	"internal/socket":          {},
 	"internal/proposal":        {"kv"},
 	"placement":                {"kv", "placement", "internal/access"},
@@ -191,7 +192,7 @@ func forbidden(rel string, imports, allowed []string) []string {
 	var bad []string
 	for _, imp := range imports {
 		target, ours := strings.CutPrefix(imp, module+"/")
-		if !ours || within(target, "kv") || target == "internal/pause" || within(target, rel) {
+		if !ours || within(target, "kv") || target == "internal/pause" || target == "internal/invariants" || within(target, rel) {
 			continue
 		}
 		if !slices.ContainsFunc(allowed, func(a string) bool { return within(target, a) }) {
