@@ -186,13 +186,20 @@ func couldWinWith(r *Replica, other kv.ServerID) bool {
 // its log is newer, or both have stood at once. It must not block.
 func refusedVote(r *Replica, inst *adapter.Instance, candidate kv.ServerID, b wire.Ballot, leaderSilent bool) {
 	r.refusedTerm.Store(b.Term)
-	if !b.Transfer || !leaderSilent || inst.Term() != b.Term || !couldWinWith(r, candidate) {
+	if inst.Term() != b.Term || !couldWinWith(r, candidate) {
 		return
 	}
-	if inst.Role() == kv.RoleFollower {
+	thirdGone := b.Transfer && leaderSilent
+	trip := r.farthestVoter(0)
+	switch {
+	case inst.Role() == kv.RoleFollower && thirdGone:
 		r.host.later(0, func() { r.standEarly(kv.ServerID{}, b.Term) })
-	} else if cmp.Or(cmp.Compare(inst.LastIndex(), b.LastIndex), cmp.Compare(r.id.Node, candidate.Node)) > 0 {
+	case cmp.Or(cmp.Compare(inst.LastIndex(), b.LastIndex), cmp.Compare(r.id.Node, candidate.Node)) < 0:
+		// The other one stands again.
+	case thirdGone:
 		inst.StandAgain(b.Term)
+	case trip >= nearby: // distant candidates often stand at once. The third voter may still decide
+		r.host.later(trip+electionStagger, func() { inst.StandAgain(b.Term) })
 	}
 }
 

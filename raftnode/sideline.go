@@ -11,6 +11,8 @@ import (
 // sideline ends the requests that wait at a replica when it may no longer serve them (R13). They then go
 // to other nodes.
 type sideline struct {
+	asked time.Time // when Replica.yield last asked a voter to stand; owned by Host.watchDisk
+
 	mu     sync.Mutex
 	ctx    context.Context // ends when the replica is next sidelined; nil until a request needs it
 	cancel context.CancelFunc

@@ -205,9 +205,11 @@ func (r *Replica) yield(fast []voterAnswer, least int) {
 		return
 	}
 	fast = slices.DeleteFunc(fast, func(a voterAnswer) bool { return a.term != term })
-	if len(fast) < least {
+	// A second request could go to another voter, and the two would split the votes.
+	if len(fast) < least || time.Since(r.sideline.asked) < r.host.opts.Timing.Election {
 		return
 	}
+	r.sideline.asked = time.Now()
 	best := fast[uint64(r.id.Shard)%uint64(len(fast))] // spreads the shards among equals
 	for _, a := range fast {
 		if a.last > best.last {

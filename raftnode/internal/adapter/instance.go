@@ -193,8 +193,10 @@ func (i *Instance) TimeoutNow() {
 // StandAgain ends a candidate's election of a term, and starts another. It skips a term, because only a later
 // one ends an election that TimeoutNow has started.
 func (i *Instance) StandAgain(term uint64) {
-	i.follow(term + 1)
-	i.TimeoutNow()
+	if i.raft.State() == raft.Candidate && i.Term() == term {
+		i.follow(term + 1)
+		i.TimeoutNow()
+	}
 }
 
 // Stop ends the run and returns when all of it has ended, in this order (R4): nothing more is
