@@ -13,7 +13,7 @@ import (
 
 // This file applies the changes that make up a merge; see shape.go.
 
-func (a *applier) freeze(ch *kvpb.ShapeChange) *kvpb.Result {
+func (a *shapeApplier) freeze(ch *kvpb.ShapeChange) *kvpb.Result {
 	st := &a.st
 	if f := st.frozen; f.index != 0 {
 		if uint64(f.into) != ch.Into || ch.Generation != st.desc.Generation {
@@ -37,7 +37,7 @@ func (a *applier) freeze(ch *kvpb.ShapeChange) *kvpb.Result {
 	return a.appliedResult()
 }
 
-func (a *applier) unfreeze(ch *kvpb.ShapeChange) *kvpb.Result {
+func (a *shapeApplier) unfreeze(ch *kvpb.ShapeChange) *kvpb.Result {
 	switch at := a.st.frozen.index; at {
 	case 0:
 		return a.appliedResult()
@@ -50,7 +50,7 @@ func (a *applier) unfreeze(ch *kvpb.ShapeChange) *kvpb.Result {
 	}
 }
 
-func (a *applier) refuseAbsorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
+func (a *shapeApplier) refuseAbsorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	if a.st.refused != 0 && a.st.refused == ch.Generation {
 		return a.appliedResult(), nil
 	}
@@ -64,7 +64,7 @@ func (a *applier) refuseAbsorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 // absorb takes over the right neighbour, whose replica on this node must be exactly as it was
 // frozen. Anything else means that this node has lost state, and the replica counts as damaged
 // (protocols.md rule 12: merges freeze before they absorb).
-func (a *applier) absorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
+func (a *shapeApplier) absorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	st := &a.st
 	other := kv.ShardID(ch.Other.Shard)
 	if st.absorbed == other && st.absorbedAt == ch.FrozenIndex {
@@ -97,12 +97,12 @@ func (a *applier) absorb(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	a.setSealed(key, appendBlob([]byte{0, 0, 0, 0}, stateKey(st.shard())))
 	a.shape.absorbed = other
 	// What was known of keys and ids before is not enough any more.
-	a.known = idFilter{attached: true, missingMs: math.MaxInt64}
+	a.requests.known = idFilter{attached: true, missingMs: math.MaxInt64}
 	err = a.reshaped(a.describeAs(func(d *kvpb.ShardDescriptor) {
 		d.End, d.Generation = right.desc.End, max(d.Generation, right.desc.Generation)+1
 	}))
 	a.shape.events = append(a.shape.events, ShapeEvent{Kind: ShapeAbsorbed, Shard: st.shard(), Other: other, Parent: st.desc})
-	return a.appliedResult(), errors.Join(err, a.closeIter())
+	return a.appliedResult(), errors.Join(err, a.records.closeIter())
 }
 
 // takeOver adds what the right neighbour's state refers to.
@@ -121,7 +121,7 @@ func isRightOf(d, other *kvpb.ShardDescriptor) bool {
 
 // frozenRight reads the right neighbour's state. It is locked, and so is db.mu, so
 // it stays as it is until the run is committed.
-func (a *applier) frozenRight(ch *kvpb.ShapeChange) (*state, error) {
+func (a *shapeApplier) frozenRight(ch *kvpb.ShapeChange) (*state, error) {
 	other := kv.ShardID(ch.Other.Shard)
 	a.lockSpaces()
 	if a.shape.db.replicas[other] != a.shape.right {

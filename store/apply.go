@@ -10,34 +10,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
-	"github.com/quorate-db/quorate/store/engine"
 )
-
-// applier is the working set of one Apply call: the state as it becomes, the
-// batch, and what the batch has changed as far as later commands need it.
-type applier struct {
-	eng   engine.Engine
-	st    state
-	batch engine.Batch
-	it    engine.Iterator // over the engine as it was before the call; nil until needed
-	// indexed: the batch can be read. Needed by commands that walk over ranges.
-	indexed bool
-	// countLive is Command.CountLive of the command that is being applied.
-	countLive bool
-	format    uint32 // of the entry that is being applied
-
-	heads    map[string]*keptHead   // the newest records of keys, as this batch leaves them
-	cache    *headCache             // and as earlier calls left them
-	known    idFilter               // of remembered request ids; kept from call to call
-	requests map[requestID]*request // ids that were remembered in this call
-	txn      overlay                // of the transaction that is being evaluated
-	locks    *lockIndex             // nil until needed
-
-	shape shapeRun // what the run does to ranges
-
-	arena      arena  // contents of records, until the call ends
-	kbuf, vbuf []byte // scratch of one engine call
-}
 
 // Apply implements raftnode.StateMachine. In addition, it rejects entries whose stamp is not
 // acceptable (S2); they only advance the applied index. After an error, the replica applies
@@ -162,7 +135,7 @@ func (r *Replica) applyOnce(run applyRun, right *Replica) (events []ShapeEvent, 
 	a.batch.Set(key, a.vbuf)
 	st := a.st
 	if err = r.publish(a.batch, &st); err == nil {
-		a.rememberHeads()
+		a.records.rememberHeads()
 	}
 	r.settleShape(&a.shape, &st, err)
 	return a.shape.events, err
@@ -212,27 +185,28 @@ func decodeCommands(entries []kv.Entry) (commands [][]decodedCommand, needIndex 
 }
 
 func (a *applier) begin(db *DB, st *state, indexed bool) error {
-	if !a.known.attached {
-		if err := a.known.attach(db.eng, st.homes); err != nil {
+	a.connect()
+	if !a.requests.known.attached {
+		if err := a.requests.known.attach(db.eng, st.homes); err != nil {
 			return err
 		}
 	}
 	indexed = indexed || st.isKeyspace() // its rows are read from the batch
-	a.eng, a.cache = db.eng, db.heads
+	a.eng, a.records.cache = db.eng, db.heads
 	a.st = *st
 	a.st.homes = slices.Clone(st.homes) // their figures change
 	a.batch, a.indexed = a.eng.NewBatch(indexed), indexed
-	if a.heads == nil {
-		a.heads = map[string]*keptHead{}
+	if a.records.heads == nil {
+		a.records.heads = map[string]*keptHead{}
 	}
-	if a.requests == nil {
-		a.requests = map[requestID]*request{}
+	if a.requests.recent == nil {
+		a.requests.recent = map[requestID]*request{}
 	}
 	return nil
 }
 
 // rememberHeads passes on what a batch that is published has made of the keys.
-func (a *applier) rememberHeads() {
+func (a *recordApplier) rememberHeads() {
 	for _, h := range a.heads {
 		a.cache.put(h.place, &h.head)
 	}
@@ -242,28 +216,28 @@ func (a *applier) rememberHeads() {
 const headsRoom = 1024
 
 func (a *applier) end() error {
-	if len(a.heads) > headsRoom {
-		a.heads = nil
+	if len(a.records.heads) > headsRoom {
+		a.records.heads = nil
 	}
-	clear(a.heads)
+	clear(a.records.heads)
 	if a.shape.absorbed != 0 {
-		a.known.attached = false
+		a.requests.known.attached = false
 	}
-	clear(a.requests)
-	a.known.forget(a.st.floors.requestFrom)
+	clear(a.requests.recent)
+	a.requests.known.forget(a.st.floors.requestFrom)
 	a.txn.reset()
-	a.arena.reset()
+	a.records.arena.reset()
 	if cap(a.vbuf) > arenaChunkBytes {
 		a.vbuf = nil
 	}
 	err := a.batch.Close()
 	a.batch = nil
-	return errors.Join(err, a.closeIter())
+	return errors.Join(err, a.records.closeIter())
 }
 
 // closeIter closes the iterator over the engine: what it shows is not enough any
 // more.
-func (a *applier) closeIter() error {
+func (a *recordApplier) closeIter() error {
 	if a.it == nil {
 		return nil
 	}
@@ -274,7 +248,7 @@ func (a *applier) closeIter() error {
 
 // abandon drops what a run that is not committed has left.
 func (a *applier) abandon() {
-	a.locks = nil
+	a.locks.index = nil
 	if a.shape.locked {
 		a.shape.db.mu.Unlock()
 		a.shape.locked = false
@@ -366,53 +340,53 @@ func (a *applier) command(c decodedCommand, version kv.Version) ([]byte, error) 
 	}
 	a.countLive = c.cmd.CountLive
 	if isShape(c.cmd.Kind) {
-		res, err := a.changeShape(c.cmd, version)
+		res, err := a.shapes.changeShape(c.cmd, version)
 		return encodeOr(res, err)
 	}
 	if a.st.frozen.index != 0 {
 		return encodeResult(&kvpb.Result{Status: kvpb.Status_STATUS_FROZEN, Detail: frozenDetail})
 	}
 	if c.cmd.Kind == kvpb.CommandKind_COMMAND_SWEEP {
-		res, err := a.sweep(c.cmd.Sweep, version)
+		res, err := a.sweeps.sweep(c.cmd.Sweep, version)
 		if a.st.firstLevel {
 			a.st.assumeCollected()
 		}
 		return encodeOr(res, err)
 	}
 	if isAttempt(c.cmd.Kind) {
-		return a.attempt(c.cmd, version)
+		return a.attempts.attempt(c.cmd, version)
 	}
 	if len(c.cmd.Ordinals) > 0 {
 		return a.part(c.cmd, version)
 	}
 	if c.cmd.Request != nil {
-		if encoded, done, err := a.remembered(c.cmd.Request); done || err != nil {
+		if encoded, done, err := a.requests.remembered(c.cmd.Request); done || err != nil {
 			return encoded, err
 		}
 	}
 	if !a.ownsAll(c.cmd) {
 		return encodeResult(a.wrongShard())
 	}
-	if lock, err := a.lockedFor(c.cmd.Txns); lock != nil || err != nil {
+	if lock, err := a.locks.lockedFor(c.cmd.Txns); lock != nil || err != nil {
 		return encodeOr(lockedResult(lock), err)
 	}
 	res := &kvpb.Result{Status: kvpb.Status_STATUS_OK, Txns: make([]*kvpb.TxnResult, len(c.cmd.Txns))}
 	budget := newBudget()
 	for i, t := range c.cmd.Txns {
 		var err error
-		if res.Txns[i], err = a.transaction(t, version+kv.Version(i), &budget); err != nil {
+		if res.Txns[i], err = a.txns.transaction(t, version+kv.Version(i), &budget); err != nil {
 			return nil, err
 		}
 	}
 	encoded, err := encodeResult(res)
 	if err == nil {
-		a.rememberResult(c.cmd.Request, res.Txns[0], encoded)
+		a.requests.rememberResult(c.cmd.Request, res.Txns[0], encoded)
 	}
 	return encoded, err
 }
 
 // wrongShard answers a command that names what the shard does not own.
-func (a *applier) wrongShard() *kvpb.Result {
+func (a *applyBatch) wrongShard() *kvpb.Result {
 	return &kvpb.Result{Status: kvpb.Status_STATUS_WRONG_SHARD, Descriptor_: a.st.desc, Sibling: a.st.sibling}
 }
 

@@ -20,8 +20,17 @@ func isAttempt(k kvpb.CommandKind) bool {
 	return k >= kvpb.CommandKind_COMMAND_LOCK && k <= kvpb.CommandKind_COMMAND_UNLOCK
 }
 
+// attemptApplier applies the steps of transactions over several shards: lock, decide and unlock.
+type attemptApplier struct {
+	*applyBatch
+	records  *recordApplier
+	requests *requestApplier
+	locks    *lockApplier
+	txns     *txnApplier
+}
+
 // attempt applies COMMAND_LOCK, COMMAND_DECIDE and COMMAND_UNLOCK.
-func (a *applier) attempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
+func (a *attemptApplier) attempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
 	switch c.Kind {
 	case kvpb.CommandKind_COMMAND_LOCK:
 		res, err := a.lock(c.Attempt, v)
@@ -67,7 +76,7 @@ const lockedDetail = "a transaction over several shards has locked a key"
 
 // lock applies COMMAND_LOCK: all keys or none. Keys that the attempt has locked already keep their
 // lock, so a repeated command is answered as before.
-func (a *applier) lock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
+func (a *attemptApplier) lock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 	defer a.txn.reset()
 	for _, k := range at.Keys {
 		if !a.st.owns(k.Key) || !a.st.ownsEnd(k.EndKey) {
@@ -76,7 +85,7 @@ func (a *applier) lock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 		if no := errSeveralShards; a.st.isKeyspace() && (k.Write || k.All) {
 			return &kvpb.Result{Status: no.status, Reason: no.reason, Detail: no.detail}, nil
 		}
-		if lock, err := a.lockIn(k.Key, endOf(k), at.Id); lock != nil || err != nil {
+		if lock, err := a.locks.lockIn(k.Key, endOf(k), at.Id); lock != nil || err != nil {
 			return lockedResult(lock), err
 		}
 	}
@@ -90,19 +99,19 @@ func (a *applier) lock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 		return &kvpb.Result{Status: no.status, Detail: no.detail}, nil
 	}
 	if err == nil {
-		err = a.indexLocks()
+		err = a.locks.indexLocks()
 	}
 	if err != nil {
 		return nil, err
 	}
 	for _, k := range keys {
-		held, err := a.lockAt(k.Key)
+		held, err := a.locks.lockAt(k.Key)
 		if err != nil {
 			return nil, err
 		}
 		if k.Lock = uint64(v); held != nil {
 			k.Lock = held.Keys[0].Lock
-			a.locks.remove(held)
+			a.locks.index.remove(held)
 		} else {
 			a.st.openTxns = a.st.openTxns.union(openTxns{locked: v, locks: 1})
 		}
@@ -111,7 +120,7 @@ func (a *applier) lock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 		if err := a.setAttempt(lockKey(nil, a.st.spaceOf(k.Key), k.Key), row); err != nil {
 			return nil, err
 		}
-		a.locks.add(row)
+		a.locks.index.add(row)
 	}
 	return &kvpb.Result{Status: kvpb.Status_STATUS_OK, Attempt: &kvpb.Attempt{Id: at.Id, Keys: keys}}, nil
 }
@@ -126,7 +135,7 @@ func endOf(k *kvpb.LockedKey) []byte {
 
 // keysToLock returns copies of the keys that an attempt names, and the keys that exist in its ranges
 // if it asks for them.
-func (a *applier) keysToLock(asked []*kvpb.LockedKey) ([]*kvpb.LockedKey, error) {
+func (a *attemptApplier) keysToLock(asked []*kvpb.LockedKey) ([]*kvpb.LockedKey, error) {
 	keys := make([]*kvpb.LockedKey, len(asked))
 	for i, k := range asked {
 		keys[i] = &kvpb.LockedKey{Key: k.Key, Write: k.Write, Read: k.Read, EndKey: k.EndKey, All: k.All}
@@ -135,7 +144,7 @@ func (a *applier) keysToLock(asked []*kvpb.LockedKey) ([]*kvpb.LockedKey, error)
 		if !r.All {
 			continue
 		}
-		found, err := a.liveKeys(r.Key, r.EndKey, kv.OpsMax+1)
+		found, err := a.records.liveKeys(r.Key, r.EndKey, kv.OpsMax+1)
 		if err != nil {
 			return nil, err
 		}
@@ -151,15 +160,15 @@ func (a *applier) keysToLock(asked []*kvpb.LockedKey) ([]*kvpb.LockedKey, error)
 }
 
 // describeLocked adds what a locked key holds, if it exists, and when its range has changed.
-func (a *applier) describeLocked(k *kvpb.LockedKey, left *int) error {
+func (a *attemptApplier) describeLocked(k *kvpb.LockedKey, left *int) error {
 	if len(k.EndKey) > 0 && !k.All {
-		changed, err := a.newestIn(k.Key, k.EndKey)
+		changed, err := a.records.newestIn(k.Key, k.EndKey)
 		if err != nil {
 			return err
 		}
 		k.Changed, k.Horizon = uint64(changed), uint64(a.st.floors.horizon)
 	}
-	t, err := a.touch(k.Key)
+	t, err := a.records.touch(k.Key)
 	if err != nil || !t.now.exists() {
 		return err
 	}
@@ -170,13 +179,13 @@ func (a *applier) describeLocked(k *kvpb.LockedKey, left *int) error {
 	if *left -= t.now.valueLen; *left < 0 {
 		return errResponseTooLarge
 	}
-	if k.Item, err = a.item(t); err == nil {
+	if k.Item, err = a.records.item(t); err == nil {
 		k.Item.Key = nil
 	}
 	return err
 }
 
-func (a *applier) setAttempt(key []byte, row *kvpb.Attempt) error {
+func (a *attemptApplier) setAttempt(key []byte, row *kvpb.Attempt) error {
 	value, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(make([]byte, checksumBytes), row)
 	if err == nil {
 		a.setSealed(key, value)
@@ -186,7 +195,7 @@ func (a *applier) setAttempt(key []byte, row *kvpb.Attempt) error {
 
 // decide applies COMMAND_DECIDE (protocols.md rule 17: an attempt is decided once). The answer is
 // followed by the decision, as long as the shard keeps it.
-func (a *applier) decide(c *kvpb.Command, v kv.Version) ([]byte, error) {
+func (a *attemptApplier) decide(c *kvpb.Command, v kv.Version) ([]byte, error) {
 	at := c.Attempt
 	// Request ids are inherited by both halves of a split, decisions only by the owner.
 	if !a.st.owns(at.Anchor) {
@@ -208,7 +217,7 @@ func (a *applier) decide(c *kvpb.Command, v kv.Version) ([]byte, error) {
 	return append(encoded[:len(encoded):len(encoded)], decision...), err
 }
 
-func (a *applier) decision(key []byte) (*kvpb.Attempt, error) {
+func (a *applyBatch) decision(key []byte) (*kvpb.Attempt, error) {
 	if a.st.decisions == 0 {
 		return nil, nil
 	}
@@ -216,12 +225,12 @@ func (a *applier) decision(key []byte) (*kvpb.Attempt, error) {
 }
 
 // decideOnce returns what was answered before, or decides now.
-func (a *applier) decideOnce(c *kvpb.Command, v kv.Version, kept bool) ([]byte, error) {
+func (a *attemptApplier) decideOnce(c *kvpb.Command, v kv.Version, kept bool) ([]byte, error) {
 	id := c.Attempt.Id
-	result, found, _, err := a.lookUpRequest(id)
+	result, found, _, err := a.requests.lookUpRequest(id)
 	// The request comes first: another attempt may have committed it.
 	if c.Request != nil {
-		if encoded, done, err := a.remembered(c.Request); done || err != nil {
+		if encoded, done, err := a.requests.remembered(c.Request); done || err != nil {
 			return encoded, err
 		}
 	}
@@ -244,7 +253,7 @@ func (a *applier) decideOnce(c *kvpb.Command, v kv.Version, kept bool) ([]byte, 
 		return ended, err
 	}
 	if ask {
-		a.remember(id, ended)
+		a.requests.remember(id, ended)
 		return encodeResult(&kvpb.Result{Status: kvpb.Status_STATUS_OK})
 	}
 	return a.commitAttempt(c, v)
@@ -252,7 +261,7 @@ func (a *applier) decideOnce(c *kvpb.Command, v kv.Version, kept bool) ([]byte, 
 
 // commitAttempt evaluates the transaction of an attempt as if the shard owned all keys. It writes
 // its own keys, and keeps the decision about the others.
-func (a *applier) commitAttempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
+func (a *attemptApplier) commitAttempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
 	at, txn := c.Attempt, c.Txns[0]
 	if no, err := a.mayCommit(txn, at, v); no != nil || err != nil {
 		return encodeOr(no, err)
@@ -267,7 +276,7 @@ func (a *applier) commitAttempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
 		}
 	}
 	budget := newBudget()
-	res, err := a.evaluate(txn, v, &budget)
+	res, err := a.txns.evaluate(txn, v, &budget)
 	if err != nil {
 		return nil, err
 	}
@@ -275,8 +284,8 @@ func (a *applier) commitAttempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.remember(at.Id, encoded)
-	a.rememberResult(c.Request, res, encoded)
+	a.requests.remember(at.Id, encoded)
+	a.requests.rememberResult(c.Request, res, encoded)
 	if res.Version != 0 && len(at.Keys) > 0 {
 		a.st.decisions++
 		err = a.setAttempt(decisionKey(nil, a.st.spaceOf(at.Anchor), at), decision)
@@ -285,7 +294,7 @@ func (a *applier) commitAttempt(c *kvpb.Command, v kv.Version) ([]byte, error) {
 }
 
 // mayCommit returns why an attempt cannot be decided now, nil if it can.
-func (a *applier) mayCommit(txn *kvpb.Txn, at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
+func (a *attemptApplier) mayCommit(txn *kvpb.Txn, at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 	elsewhere := make(map[string]bool, len(at.Keys))
 	for _, k := range at.Keys {
 		elsewhere[string(k.Key)] = true
@@ -301,7 +310,7 @@ func (a *applier) mayCommit(txn *kvpb.Txn, at *kvpb.Attempt, v kv.Version) (*kvp
 		if one && !a.st.owns(key) || !a.covers(at, key, end) {
 			return a.wrongShard(), nil
 		}
-		lock, err := a.lockIn(key, end, at.Id)
+		lock, err := a.locks.lockIn(key, end, at.Id)
 		if err != nil {
 			return nil, err
 		}
@@ -314,7 +323,7 @@ func (a *applier) mayCommit(txn *kvpb.Txn, at *kvpb.Attempt, v kv.Version) (*kvp
 
 // covers reports whether each part of [start, end) is the shard's, or in a range that the attempt has
 // locked in another shard.
-func (a *applier) covers(at *kvpb.Attempt, start, end []byte) bool {
+func (a *attemptApplier) covers(at *kvpb.Attempt, start, end []byte) bool {
 	for bytes.Compare(start, end) < 0 {
 		if a.st.owns(start) {
 			if a.st.ownsEnd(end) {
@@ -335,10 +344,10 @@ func (a *applier) covers(at *kvpb.Attempt, start, end []byte) bool {
 }
 
 // foreignKey returns a key of another shard as the transaction finds it.
-func (a *applier) foreignKey(k, decided *kvpb.LockedKey) *touched {
+func (a *attemptApplier) foreignKey(k, decided *kvpb.LockedKey) *touched {
 	t := &touched{key: k.Key, elsewhere: decided}
 	if item := k.Item; item != nil {
-		a.put(t, kv.Version(item.Version), item.ExpiresMs, item.ContentType, item.Value)
+		a.records.put(t, kv.Version(item.Version), item.ExpiresMs, item.ContentType, item.Value)
 		t.dirty = false
 	}
 	t.base = &head{version: t.now.version, expiresMs: t.now.expiresMs}
@@ -359,7 +368,7 @@ func (t *touched) written() *kvpb.Item {
 
 // unlock applies COMMAND_UNLOCK: it touches a key only if the lock that is named still stands
 // (protocols.md rule 19: decisions write under their locks).
-func (a *applier) unlock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
+func (a *attemptApplier) unlock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 	for _, k := range at.Keys {
 		if !a.st.owns(k.Key) {
 			return a.wrongShard(), nil
@@ -368,12 +377,12 @@ func (a *applier) unlock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 	if at.Version >= uint64(v) {
 		return &kvpb.Result{Status: kvpb.Status_STATUS_REJECTED, Detail: "the version is not above that of the transaction"}, nil
 	}
-	if err := a.indexLocks(); err != nil {
+	if err := a.locks.indexLocks(); err != nil {
 		return nil, err
 	}
 	defer a.txn.reset()
 	for _, k := range at.Keys {
-		lock, err := a.lockAt(k.Key)
+		lock, err := a.locks.lockAt(k.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -381,7 +390,7 @@ func (a *applier) unlock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 			continue
 		}
 		if k.Write {
-			t, err := a.touch(k.Key)
+			t, err := a.records.touch(k.Key)
 			if err != nil {
 				return nil, err
 			}
@@ -391,30 +400,30 @@ func (a *applier) unlock(at *kvpb.Attempt, v kv.Version) (*kvpb.Result, error) {
 		}
 		a.batch.Delete(lockKey(nil, a.st.spaceOf(k.Key), k.Key))
 		a.st.locks--
-		a.locks.remove(lock)
+		a.locks.index.remove(lock)
 	}
-	a.commitTxn(kv.Version(at.Version))
-	if a.locks.at[a.st.locked] == 0 {
-		a.st.locked = a.locks.oldest()
+	a.records.commitTxn(kv.Version(at.Version))
+	if a.locks.index.at[a.st.locked] == 0 {
+		a.st.locked = a.locks.index.oldest()
 	}
 	return &kvpb.Result{Status: kvpb.Status_STATUS_OK}, nil
 }
 
 // applyDecided makes of a key what a decision says.
-func (a *applier) applyDecided(t *touched, item *kvpb.Item, v kv.Version) error {
+func (a *attemptApplier) applyDecided(t *touched, item *kvpb.Item, v kv.Version) error {
 	switch {
 	case item == nil:
 		t.remove()
 	case item.Version == 0:
-		a.put(t, v, item.ExpiresMs, item.ContentType, item.Value)
+		a.records.put(t, v, item.ExpiresMs, item.ContentType, item.Value)
 	case kv.Version(item.Version) == t.now.version: // always, because the key was locked
-		return a.setExpiry(t, item.ExpiresMs)
+		return a.records.setExpiry(t, item.ExpiresMs)
 	}
 	return nil
 }
 
 // recount finds out which locks and decisions are left in a state.
-func (a *applier) recount(st *state) (err error) {
+func (a *applyBatch) recount(st *state) (err error) {
 	if st.locks+st.decisions == 0 {
 		st.openTxns = openTxns{}
 		return nil

@@ -78,7 +78,7 @@ func (r *Replica) Keyspace() (*kvpb.Keyspace, *kvpb.KeyspaceStatus) {
 }
 
 // changeKeyspace applies COMMAND_KEYSPACE at version v.
-func (a *applier) changeKeyspace(ch *kvpb.ShapeChange, v kv.Version) (*kvpb.Result, error) {
+func (a *shapeApplier) changeKeyspace(ch *kvpb.ShapeChange, v kv.Version) (*kvpb.Result, error) {
 	st := &a.st
 	was, next := st.desc.Keyspace, ch.Keyspace
 	if proto.Equal(was, next) {
@@ -102,7 +102,7 @@ func (a *applier) changeKeyspace(ch *kvpb.ShapeChange, v kv.Version) (*kvpb.Resu
 		floor := kv.RevisionFloor(st.applied.NowMs)
 		a.makeRevision(max(st.ks.revision+1, floor), v)
 		st.ks.compacted = st.ks.revision
-		if err := a.renewAll(); err != nil {
+		if err := a.leases.renewAll(); err != nil {
 			return nil, err
 		}
 	}
@@ -167,25 +167,25 @@ func (s *state) nextStage() *kvpb.Command {
 }
 
 // sweepDropped removes keys and rows of a keyspace that is dropped, at version v.
-func (a *applier) sweepDropped(v kv.Version, left *int) (more bool, err error) {
+func (a *sweepApplier) sweepDropped(v kv.Version, left *int) (more bool, err error) {
 	st := &a.st
 	if st.stage() != kvpb.KeyspaceStage_STAGE_DROPPING || st.ks.emptied || st.locked != 0 {
 		return false, nil
 	}
 	defer a.txn.reset()
-	keys, err := a.liveKeys(st.ks.dropFrom, st.desc.End, *left)
+	keys, err := a.records.liveKeys(st.ks.dropFrom, st.desc.End, *left)
 	if err != nil {
 		return false, err
 	}
 	for _, key := range keys {
-		t, err := a.touch(key)
+		t, err := a.records.touch(key)
 		if err != nil {
 			return false, err
 		}
 		t.remove()
 		st.ks.dropFrom = key
 	}
-	a.commitTxn(v)
+	a.records.commitTxn(v)
 	*left = max(*left-len(keys), 0)
 	var rows [][]byte
 	for _, table := range [...]byte{tableDeadlines, tableLeases, tableAttached, tableRevisions} {
@@ -224,7 +224,7 @@ func bigEndian(numbers ...int64) (out []byte) {
 func numberOf(key []byte, i int) int64 { return int64(binary.BigEndian.Uint64(key[headerBytes+8*i:])) }
 
 // setRow writes a row whose content is numbers.
-func (a *applier) setRow(key []byte, numbers ...int64) {
+func (a *applyBatch) setRow(key []byte, numbers ...int64) {
 	a.vbuf = appendNumbers(append(a.vbuf[:0], 0, 0, 0, 0), numbers...)
 	a.setSealed(key, a.vbuf)
 }

@@ -13,7 +13,7 @@ import (
 var errSeveralShards = refusalf(kvpb.Reason_REASON_SEVERAL_SHARDS, "a transaction that writes in a keyspace cannot name keys outside of it")
 
 // accepts returns why the shard does not evaluate a transaction at all, nil if it does.
-func (a *applier) accepts(t *kvpb.Txn) *refusal {
+func (a *txnApplier) accepts(t *kvpb.Txn) *refusal {
 	st := &a.st
 	needs := kv.NeedsKeyspace(t)
 	if !needs && !st.isKeyspace() {
@@ -52,7 +52,7 @@ func spanOf(op *kvpb.Op) kv.Span {
 
 // lockedInKeyspace returns a lock on a key that a transaction may change, nil if there is none. Locks in a
 // keyspace only read (K3), so they hold up nothing else. Entries before kv.EntryFormat4 wait for more.
-func (a *applier) lockedInKeyspace(t *kvpb.Txn) (lock *kvpb.Attempt, err error) {
+func (a *lockApplier) lockedInKeyspace(t *kvpb.Txn) (lock *kvpb.Attempt, err error) {
 	for op := range kv.OpsOf(t) {
 		if op.Kind == kvpb.OpKind_OP_REVOKE {
 			lock, err = a.lockOnLease(op.Lease)
@@ -74,12 +74,12 @@ const (
 )
 
 // readSmall evaluates Op.Read. It leaves out.Read nil if there is too much to read.
-func (a *applier) readSmall(op *kvpb.Op, out *kvpb.OpResult, left *budget) error {
+func (a *txnApplier) readSmall(op *kvpb.Op, out *kvpb.OpResult, left *budget) error {
 	keys := [][]byte{op.Key}
 	if len(op.EndKey) > 0 {
 		keys = nil
 		for _, p := range a.st.piecesIn(op.Key, op.EndKey) {
-			err := a.eachKey(&p, op.Key, op.EndKey, func(it engine.Iterator) (bool, error) {
+			err := a.records.eachKey(&p, op.Key, op.EndKey, func(it engine.Iterator) (bool, error) {
 				key, _, parsed := parseDataKey(nil, it.Key())
 				if !parsed {
 					return false, errChecksum
@@ -91,11 +91,11 @@ func (a *applier) readSmall(op *kvpb.Op, out *kvpb.OpResult, left *budget) error
 				return err
 			}
 		}
-		keys = slices.CompactFunc(a.withPending(keys, op.Key, op.EndKey), bytes.Equal)
+		keys = slices.CompactFunc(a.records.withPending(keys, op.Key, op.EndKey), bytes.Equal)
 	}
 	found := &kvpb.Items{}
 	for _, key := range keys {
-		t, err := a.touch(key)
+		t, err := a.records.touch(key)
 		if err != nil {
 			return err
 		}
@@ -105,7 +105,7 @@ func (a *applier) readSmall(op *kvpb.Op, out *kvpb.OpResult, left *budget) error
 		if left.read += len(key) + t.now.valueLen; left.read > readBytesMax {
 			return nil
 		}
-		item, err := a.item(t)
+		item, err := a.records.item(t)
 		if err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func (a *applier) readSmall(op *kvpb.Op, out *kvpb.OpResult, left *budget) error
 }
 
 // choose evaluates the guards of the transactions inside a branch, before any operation runs.
-func (a *applier) choose(ops []*kvpb.Op, v kv.Version) error {
+func (a *txnApplier) choose(ops []*kvpb.Op, v kv.Version) error {
 	for _, op := range ops {
 		if op.Txn == nil {
 			continue
@@ -136,7 +136,7 @@ func (a *applier) choose(ops []*kvpb.Op, v kv.Version) error {
 	return nil
 }
 
-func (a *applier) branchOf(op *kvpb.Op) []*kvpb.Op {
+func (a *txnApplier) branchOf(op *kvpb.Op) []*kvpb.Op {
 	if a.txn.held[op] {
 		return op.Txn.Then
 	}
@@ -144,14 +144,14 @@ func (a *applier) branchOf(op *kvpb.Op) []*kvpb.Op {
 }
 
 // compare evaluates GUARD_COMPARE. t is the guard's key.
-func (a *applier) compare(g *kvpb.Guard, t *touched) (bool, error) {
+func (a *txnApplier) compare(g *kvpb.Guard, t *touched) (bool, error) {
 	if len(g.EndKey) == 0 {
 		return a.compareKey(g, t)
 	}
 	var keys [][]byte
 	var err error
 	if bytes.Compare(g.Key, g.EndKey) < 0 {
-		keys, err = a.liveKeys(g.Key, g.EndKey, kv.ComparedKeysMax+1)
+		keys, err = a.records.liveKeys(g.Key, g.EndKey, kv.ComparedKeysMax+1)
 	}
 	switch a.txn.compared += len(keys); {
 	case err != nil:
@@ -162,7 +162,7 @@ func (a *applier) compare(g *kvpb.Guard, t *touched) (bool, error) {
 		return a.compareKey(g, &touched{})
 	}
 	for _, key := range keys {
-		h, err := a.head(key)
+		h, err := a.records.head(key)
 		if err != nil {
 			return false, err
 		}
@@ -173,7 +173,7 @@ func (a *applier) compare(g *kvpb.Guard, t *touched) (bool, error) {
 	return true, nil
 }
 
-func (a *applier) compareKey(g *kvpb.Guard, t *touched) (bool, error) {
+func (a *txnApplier) compareKey(g *kvpb.Guard, t *touched) (bool, error) {
 	var order int
 	switch r := t.now.revisions(); g.Target {
 	case kvpb.CompareTarget_TARGET_WRITES:
@@ -188,7 +188,7 @@ func (a *applier) compareKey(g *kvpb.Guard, t *touched) (bool, error) {
 		if !t.now.exists() {
 			return false, nil
 		}
-		rec, err := a.record(t)
+		rec, err := a.records.record(t)
 		if err != nil {
 			return false, err
 		}
@@ -207,7 +207,7 @@ func (a *applier) compareKey(g *kvpb.Guard, t *touched) (bool, error) {
 }
 
 // keyspaceOp evaluates an operation that is about no single key.
-func (a *applier) keyspaceOp(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget) (err error) {
+func (a *txnApplier) keyspaceOp(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget) (err error) {
 	switch op.Kind {
 	case kvpb.OpKind_OP_TXN:
 		out.Succeeded = a.txn.held[op]
@@ -226,16 +226,16 @@ func (a *applier) keyspaceOp(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left
 		}
 		a.txn.compact = max(a.txn.compact, op.Revision)
 	default:
-		return a.leaseOp(op, out)
+		return a.leases.leaseOp(op, out)
 	}
 	return nil
 }
 
 // store makes a key exist for OP_PUT, OP_ADD or OP_LOAD, with the expiry that out has. In a keyspace,
 // it gives the key its revisions, its lease or the default TTL.
-func (a *applier) store(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult, contentType string, value []byte) error {
+func (a *txnApplier) store(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult, contentType string, value []byte) error {
 	if !a.st.isKeyspace() || t.elsewhere != nil {
-		a.put(t, v, out.ExpiresMs, contentType, value)
+		a.records.put(t, v, out.ExpiresMs, contentType, value)
 		return nil
 	}
 	if (op.KeepValue || op.KeepLease) && !t.now.exists() {
@@ -247,7 +247,7 @@ func (a *applier) store(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResul
 		return refusalf(kvpb.Reason_REASON_KEY_NOT_FOUND, "the key does not exist, so it has no value or lease to keep")
 	}
 	if op.KeepValue {
-		rec, err := a.record(t)
+		rec, err := a.records.record(t)
 		if err != nil {
 			return err
 		}
@@ -264,14 +264,14 @@ func (a *applier) store(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResul
 	case out.ExpiresMs == 0 && op.Loaded == nil && !(t.now.exists() && t.now.revisions().lease == 0 && (op.KeepExpiry || op.Kind == kvpb.OpKind_OP_ADD)):
 		out.ExpiresMs = a.expiry(a.st.desc.Keyspace.DefaultTtlMs)
 	}
-	a.putRevised(t, v, out.ExpiresMs, contentType, value, r)
+	a.records.putRevised(t, v, out.ExpiresMs, contentType, value, r)
 	return nil
 }
 
 var errKeyLeased = refusalf(kvpb.Reason_REASON_KEY_LEASED, "the key has a lease, so it cannot have a time to live: renew the lease")
 
 // revisionsFor returns the revisions and the lease that an operation gives a key.
-func (a *applier) revisionsFor(op *kvpb.Op, t *touched) (*revised, error) {
+func (a *txnApplier) revisionsFor(op *kvpb.Op, t *touched) (*revised, error) {
 	next, base := a.st.ks.revision+1, t.base.revisions()
 	r := &revised{revision: next, created: cmp.Or(base.created, next), writes: base.writes + 1}
 	if l := op.Loaded; l != nil {
@@ -283,15 +283,15 @@ func (a *applier) revisionsFor(op *kvpb.Op, t *touched) (*revised, error) {
 		}
 		return r, nil
 	}
-	l, err := a.lease(op.Lease)
+	l, err := a.leases.lease(op.Lease)
 	if l == nil && err == nil {
 		if op.Loaded == nil {
 			return nil, errNoLease(op.Lease)
 		}
-		l, err = a.grant(op.Lease, op.Loaded.LeaseTtlMs)
+		l, err = a.leases.grant(op.Lease, op.Loaded.LeaseTtlMs)
 	}
 	if err == nil && l.Limited {
-		err = a.mayUse(l.Lease)
+		err = a.leases.mayUse(l.Lease)
 	}
 	if err != nil {
 		return nil, err
@@ -301,7 +301,7 @@ func (a *applier) revisionsFor(op *kvpb.Op, t *touched) (*revised, error) {
 }
 
 // load evaluates OP_LOAD.
-func (a *applier) load(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult) error {
+func (a *txnApplier) load(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult) error {
 	t.loaded = max(t.loaded, op.Revision, op.Loaded.Revision)
 	if op.Loaded.Deleted {
 		t.remove()
@@ -313,7 +313,7 @@ func (a *applier) load(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult
 
 // settle checks a keyspace's limits against what a transaction has done. If they hold, it writes what
 // the transaction changes beside keys; commitTxn must follow.
-func (a *applier) settle() error {
+func (a *txnApplier) settle() error {
 	st := &a.st
 	if !st.isKeyspace() {
 		return nil
@@ -331,10 +331,10 @@ func (a *applier) settle() error {
 	if k := st.desc.Keyspace; growth > 0 && st.ks.liveBytes+growth > k.QuotaBytes {
 		return refusalf(kvpb.Reason_REASON_QUOTA, "keyspace %q would exceed its quota of %d bytes: delete keys, or raise the quota", k.Name, k.QuotaBytes)
 	}
-	if err := a.countAttached(); err != nil {
+	if err := a.leases.countAttached(); err != nil {
 		return err
 	}
-	a.writeLeases()
+	a.leases.writeLeases()
 	st.ks.compacted = max(st.ks.compacted, a.txn.compact)
 	return nil
 }

@@ -165,8 +165,14 @@ type heldLease struct {
 	revoked  bool
 }
 
+// leaseApplier grants, renews and revokes the leases of a keyspace.
+type leaseApplier struct {
+	*applyBatch
+	records *recordApplier
+}
+
 // lease returns a lease as the transaction has left it, nil if there is none.
-func (a *applier) lease(id int64) (*heldLease, error) {
+func (a *leaseApplier) lease(id int64) (*heldLease, error) {
 	if l := a.txn.leases[id]; l != nil {
 		return l, nil
 	}
@@ -190,7 +196,7 @@ func (a *applier) lease(id int64) (*heldLease, error) {
 	return held, nil
 }
 
-func (a *applier) hold(l *kvpb.Lease, storedMs int64) *heldLease {
+func (a *leaseApplier) hold(l *kvpb.Lease, storedMs int64) *heldLease {
 	if a.txn.leases == nil {
 		a.txn.leases = map[int64]*heldLease{}
 	}
@@ -202,7 +208,7 @@ func errNoLease(id int64) error {
 	return refusalf(kvpb.Reason_REASON_LEASE_NOT_FOUND, "there is no lease %d: it has expired or was revoked", id)
 }
 
-func (a *applier) grant(id, ttlMs int64) (*heldLease, error) {
+func (a *leaseApplier) grant(id, ttlMs int64) (*heldLease, error) {
 	n := a.st.ks.leases
 	for _, l := range a.txn.leases {
 		if l.storedMs == 0 {
@@ -216,7 +222,7 @@ func (a *applier) grant(id, ttlMs int64) (*heldLease, error) {
 }
 
 // unwritable returns the parts of the keyspace that the transaction's caller may not write.
-func (a *applier) unwritable() (gaps []kv.Span) {
+func (a *leaseApplier) unwritable() (gaps []kv.Span) {
 	if len(a.txn.writable) == 0 {
 		return nil
 	}
@@ -237,7 +243,7 @@ func (a *applier) unwritable() (gaps []kv.Span) {
 }
 
 // mayUse returns a refusal if a lease has a key that the transaction's caller may not write.
-func (a *applier) mayUse(l *kvpb.Lease) error {
+func (a *leaseApplier) mayUse(l *kvpb.Lease) error {
 	for _, gap := range a.unwritable() {
 		upper := kv.PrefixEnd(bigEndian(l.Id))
 		if len(gap.End) > 0 {
@@ -254,7 +260,7 @@ func (a *applier) mayUse(l *kvpb.Lease) error {
 }
 
 // lockOnLease returns a lock on a key of a lease, nil if there is none.
-func (a *applier) lockOnLease(id int64) (lock *kvpb.Attempt, err error) {
+func (a *lockApplier) lockOnLease(id int64) (lock *kvpb.Attempt, err error) {
 	keys, err := attachedKeys(a.newest(), &a.st, id)
 	for i := 0; i < len(keys) && lock == nil && err == nil; i++ {
 		lock, err = a.lockIn(keys[i], keyAfter(keys[i]), nil)
@@ -263,7 +269,7 @@ func (a *applier) lockOnLease(id int64) (lock *kvpb.Attempt, err error) {
 }
 
 // leaseOp evaluates OP_GRANT, OP_RENEW and OP_REVOKE.
-func (a *applier) leaseOp(op *kvpb.Op, out *kvpb.OpResult) error {
+func (a *leaseApplier) leaseOp(op *kvpb.Op, out *kvpb.OpResult) error {
 	l, err := a.lease(op.Lease)
 	switch {
 	case err != nil:
@@ -293,7 +299,7 @@ func (a *applier) leaseOp(op *kvpb.Op, out *kvpb.OpResult) error {
 		return err
 	}
 	for _, key := range keys {
-		t, err := a.touch(key)
+		t, err := a.records.touch(key)
 		if err != nil {
 			return err
 		}
@@ -307,7 +313,7 @@ func (a *applier) leaseOp(op *kvpb.Op, out *kvpb.OpResult) error {
 }
 
 // countAttached counts the keys that a transaction attaches and detaches.
-func (a *applier) countAttached() error {
+func (a *leaseApplier) countAttached() error {
 	for _, t := range a.txn.list {
 		was, now := t.base.revisions().lease, t.now.revisions().lease
 		if !t.revises() || was == now {
@@ -336,7 +342,7 @@ func (a *applier) countAttached() error {
 }
 
 // writeLeases writes the rows of a transaction's leases. Their order does not matter.
-func (a *applier) writeLeases() {
+func (a *leaseApplier) writeLeases() {
 	for _, t := range a.txn.list {
 		was, now := t.base.revisions().lease, t.now.revisions().lease
 		if !t.revises() || was == now {
@@ -354,7 +360,7 @@ func (a *applier) writeLeases() {
 	}
 }
 
-func (a *applier) writeLease(l *heldLease) {
+func (a *leaseApplier) writeLease(l *heldLease) {
 	st, moved, listed := &a.st, l.storedMs != l.DeadlineMs, a.format < kv.EntryFormat4 && !l.unlisted
 	if l.storedMs == 0 {
 		st.ks.leases++
@@ -383,7 +389,7 @@ func (a *applier) writeLease(l *heldLease) {
 }
 
 // renewAll lets every lease begin a full TTL.
-func (a *applier) renewAll() error {
+func (a *leaseApplier) renewAll() error {
 	leases, err := queryLeases(a.newest(), &a.st, &kvpb.LeaseQuery{})
 	for _, l := range leases {
 		held := &heldLease{Lease: l, storedMs: l.DeadlineMs}

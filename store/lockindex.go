@@ -42,9 +42,15 @@ func (x *lockIndex) oldest() (oldest kv.Version) {
 	return oldest
 }
 
+// lockApplier finds the locks that are in the way of a command.
+type lockApplier struct {
+	*applyBatch
+	index *lockIndex // nil until needed
+}
+
 // indexLocks reads all locks, unless that has been done.
-func (a *applier) indexLocks() error {
-	if a.locks != nil {
+func (a *lockApplier) indexLocks() error {
+	if a.index != nil {
 		return nil
 	}
 	x := &lockIndex{at: map[kv.Version]int64{}}
@@ -57,20 +63,20 @@ func (a *applier) indexLocks() error {
 			return err
 		}
 	}
-	a.locks = x
+	a.index = x
 	return nil
 }
 
 // lockAround returns a lock on a range that begins before a key and ends after it, nil if there is
 // none. Locks of the attempt but do not count.
-func (a *applier) lockAround(key []byte, but *kvpb.RequestID) (*kvpb.Attempt, error) {
+func (a *lockApplier) lockAround(key []byte, but *kvpb.RequestID) (*kvpb.Attempt, error) {
 	if a.st.locked == 0 {
 		return nil, nil
 	}
 	if err := a.indexLocks(); err != nil {
 		return nil, err
 	}
-	for _, lock := range a.locks.ranges {
+	for _, lock := range a.index.ranges {
 		if k := lock.Keys[0]; bytes.Compare(k.Key, key) < 0 && bytes.Compare(key, k.EndKey) < 0 && !sameAttempt(lock.Id, but) {
 			return lock, nil
 		}
@@ -80,7 +86,7 @@ func (a *applier) lockAround(key []byte, but *kvpb.RequestID) (*kvpb.Attempt, er
 
 // lockIn returns the first lock on a key in [start, end), nil if there is none. Locks of the attempt
 // but do not count.
-func (a *applier) lockIn(start, end []byte, but *kvpb.RequestID) (*kvpb.Attempt, error) {
+func (a *lockApplier) lockIn(start, end []byte, but *kvpb.RequestID) (*kvpb.Attempt, error) {
 	if lock, err := a.lockAround(start, but); lock != nil || err != nil || a.st.locked == 0 {
 		return lock, err
 	}
@@ -88,7 +94,7 @@ func (a *applier) lockIn(start, end []byte, but *kvpb.RequestID) (*kvpb.Attempt,
 }
 
 // lockAt returns the lock under a key, nil if there is none.
-func (a *applier) lockAt(key []byte) (*kvpb.Attempt, error) {
+func (a *lockApplier) lockAt(key []byte) (*kvpb.Attempt, error) {
 	if a.st.locked == 0 {
 		return nil, nil
 	}
@@ -97,7 +103,7 @@ func (a *applier) lockAt(key []byte) (*kvpb.Attempt, error) {
 }
 
 // lockedFor returns a lock on a key that transactions name, nil if there is none.
-func (a *applier) lockedFor(txns []*kvpb.Txn) (*kvpb.Attempt, error) {
+func (a *lockApplier) lockedFor(txns []*kvpb.Txn) (*kvpb.Attempt, error) {
 	if a.st.locked == 0 {
 		return nil, nil
 	}

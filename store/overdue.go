@@ -63,20 +63,20 @@ func (r *Replica) inView(use func(view) error) error {
 
 // expireKeys deletes those of the keys whose expiry is at or below a time, at version v. It skips
 // locked keys and those of other shards.
-func (a *applier) expireKeys(keys [][]byte, beforeMs int64, v kv.Version) error {
+func (a *sweepApplier) expireKeys(keys [][]byte, beforeMs int64, v kv.Version) error {
 	defer a.txn.reset()
 	for _, key := range keys {
 		if !a.st.owns(key) {
 			continue
 		}
-		lock, err := a.lockIn(key, keyAfter(key), nil)
+		lock, err := a.locks.lockIn(key, keyAfter(key), nil)
 		if err != nil {
 			return err
 		}
 		if lock != nil {
 			continue
 		}
-		t, err := a.touch(key)
+		t, err := a.records.touch(key)
 		if err != nil {
 			return err
 		}
@@ -84,6 +84,6 @@ func (a *applier) expireKeys(keys [][]byte, beforeMs int64, v kv.Version) error 
 			t.remove()
 		}
 	}
-	a.commitTxn(v)
+	a.records.commitTxn(v)
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
+	"github.com/quorate-db/quorate/store/engine"
 )
 
 // head is the newest state of a key. The zero head is an absent key; a
@@ -26,7 +27,7 @@ func (h *head) exists() bool { return h.version != 0 }
 // touched is a key in a transaction: what it was before, and what it is now.
 type touched struct {
 	key    []byte
-	base   *head // in applier.heads
+	base   *head // in recordApplier.heads
 	now    head
 	dirty  bool
 	loaded int64 // OP_LOAD: the revision that the keyspace must reach
@@ -84,8 +85,17 @@ func (o *overlay) add(t *touched) {
 	o.index[string(t.key)] = t
 }
 
+// recordApplier reads and writes the records of keys.
+type recordApplier struct {
+	*applyBatch
+	it    engine.Iterator      // over the engine as it was before the call; nil until needed
+	heads map[string]*keptHead // the newest records of keys, as this batch leaves them
+	cache *headCache           // and as earlier calls left them
+	arena arena                // contents of records, until the call ends
+}
+
 // touch returns a key of the transaction in the state that earlier operations left.
-func (a *applier) touch(key []byte) (*touched, error) {
+func (a *recordApplier) touch(key []byte) (*touched, error) {
 	if t := a.txn.find(key); t != nil {
 		return t, nil
 	}
@@ -106,7 +116,7 @@ type keptHead struct {
 }
 
 // head returns the newest state of a key, including changes by earlier transactions.
-func (a *applier) head(key []byte) (*head, error) {
+func (a *recordApplier) head(key []byte) (*head, error) {
 	if h := a.heads[string(key)]; h != nil {
 		return &h.head, nil
 	}
@@ -127,7 +137,7 @@ func (a *applier) head(key []byte) (*head, error) {
 const headContentMax = 1 << 10
 
 // seekHead reads a key's newest state from the engine as it was before the call.
-func (a *applier) seekHead(key []byte, h *head) error {
+func (a *recordApplier) seekHead(key []byte, h *head) error {
 	content, v, err := a.seekContent(key)
 	if err != nil || content == nil {
 		return err
@@ -149,7 +159,7 @@ func (a *applier) seekHead(key []byte, h *head) error {
 
 // seekContent returns the newest record of a key in the engine, verified; nil if there is none.
 // It is valid until the iterator moves.
-func (a *applier) seekContent(key []byte) ([]byte, kv.Version, error) {
+func (a *recordApplier) seekContent(key []byte) ([]byte, kv.Version, error) {
 	if a.it == nil {
 		it, err := a.eng.NewIter(a.st.lower, a.st.upper)
 		if err != nil {
@@ -175,7 +185,7 @@ func (a *applier) seekContent(key []byte) ([]byte, kv.Version, error) {
 }
 
 // record returns the record of a key that exists.
-func (a *applier) record(t *touched) (record, error) {
+func (a *recordApplier) record(t *touched) (record, error) {
 	content := t.now.content
 	if content == nil {
 		// What this call has put has its content, so the newest of before the call is
@@ -194,7 +204,7 @@ func (a *applier) record(t *touched) (record, error) {
 }
 
 // put makes a key exist at a version.
-func (a *applier) put(t *touched, v kv.Version, expiresMs int64, contentType string, value []byte) {
+func (a *recordApplier) put(t *touched, v kv.Version, expiresMs int64, contentType string, value []byte) {
 	buf := a.arena.alloc(checksumBytes + recordBytesMax(contentType, value))
 	t.now = head{
 		version:   v,
@@ -206,7 +216,7 @@ func (a *applier) put(t *touched, v kv.Version, expiresMs int64, contentType str
 }
 
 // putRevised is put for a key that has revisions, unless r is nil.
-func (a *applier) putRevised(t *touched, v kv.Version, expiresMs int64, contentType string, value []byte, r *revised) {
+func (a *recordApplier) putRevised(t *touched, v kv.Version, expiresMs int64, contentType string, value []byte, r *revised) {
 	if r == nil {
 		a.put(t, v, expiresMs, contentType, value)
 		return
@@ -217,7 +227,7 @@ func (a *applier) putRevised(t *touched, v kv.Version, expiresMs int64, contentT
 }
 
 // setExpiry changes only when a key that exists expires. It keeps its version.
-func (a *applier) setExpiry(t *touched, expiresMs int64) error {
+func (a *recordApplier) setExpiry(t *touched, expiresMs int64) error {
 	rec, err := a.record(t)
 	if err == nil {
 		a.putRevised(t, t.now.version, expiresMs, string(rec.contentType), rec.value, t.now.revised)
@@ -235,7 +245,7 @@ func (t *touched) remove() {
 }
 
 // item returns a key as the answer to an OP_GET; the result outlives the call.
-func (a *applier) item(t *touched) (*kvpb.Item, error) {
+func (a *recordApplier) item(t *touched) (*kvpb.Item, error) {
 	rec, err := a.record(t)
 	if err != nil {
 		return nil, err
@@ -245,7 +255,7 @@ func (a *applier) item(t *touched) (*kvpb.Item, error) {
 
 // commitTxn writes the changes of a transaction at its version and reports whether there were
 // any. Changes of keys in other shards are added to the decision.
-func (a *applier) commitTxn(v kv.Version) bool {
+func (a *recordApplier) commitTxn(v kv.Version) bool {
 	if a.st.isKeyspace() {
 		a.revise(v)
 	}
@@ -266,7 +276,7 @@ func (a *applier) commitTxn(v kv.Version) bool {
 }
 
 // count changes the counters by what happened to a key.
-func (a *applier) count(key []byte, keys, size int64) {
+func (a *applyBatch) count(key []byte, keys, size int64) {
 	a.st.counters.keys += keys
 	a.st.counters.bytes += size
 	if p := &a.st.prepared; p.index != 0 && bytes.Compare(key, p.key) >= 0 {
@@ -277,7 +287,7 @@ func (a *applier) count(key []byte, keys, size int64) {
 
 // write adds one changed key to the batch: the record, its place in the change
 // index, and its expiry.
-func (a *applier) write(t *touched, v kv.Version) {
+func (a *recordApplier) write(t *touched, v kv.Version) {
 	st, space := &a.st, a.st.spaceOf(t.key)
 	change := changeEntry{prevVersion: t.base.version, prevBytes: uint64(t.base.valueLen)}
 	if t.keepsVersion() {

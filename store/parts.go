@@ -30,7 +30,7 @@ func partOf(q *kvpb.RequestID, ordinal uint32) *kvpb.RequestID {
 // part applies a command with ordinals.
 func (a *applier) part(c *kvpb.Command, version kv.Version) ([]byte, error) {
 	res := &kvpb.Result{Status: kvpb.Status_STATUS_OK, Txns: make([]*kvpb.TxnResult, len(c.Txns))}
-	missing, refusal, err := a.rememberedResults(c, res.Txns)
+	missing, refusal, err := a.requests.rememberedResults(c, res.Txns)
 	switch {
 	case err != nil:
 		return nil, err
@@ -40,13 +40,13 @@ func (a *applier) part(c *kvpb.Command, version kv.Version) ([]byte, error) {
 		res.Replayed = true
 		return encodeResult(res)
 	}
-	if refusal := a.refuseIssued(c.Request); refusal != nil {
+	if refusal := a.requests.refuseIssued(c.Request); refusal != nil {
 		return encodeResult(refusal)
 	}
 	if !a.ownsAll(c) {
 		return encodeResult(a.wrongShard())
 	}
-	if lock, err := a.lockedFor(c.Txns); lock != nil || err != nil {
+	if lock, err := a.locks.lockedFor(c.Txns); lock != nil || err != nil {
 		return encodeOr(lockedResult(lock), err)
 	}
 	fresh := &kvpb.Result{Status: kvpb.Status_STATUS_OK}
@@ -55,7 +55,7 @@ func (a *applier) part(c *kvpb.Command, version kv.Version) ([]byte, error) {
 		if res.Txns[i] != nil {
 			continue
 		}
-		if res.Txns[i], err = a.transaction(t, version+kv.Version(i), &budget); err != nil {
+		if res.Txns[i], err = a.txns.transaction(t, version+kv.Version(i), &budget); err != nil {
 			return nil, err
 		}
 		fresh.Txns = append(fresh.Txns, res.Txns[i])
@@ -65,13 +65,13 @@ func (a *applier) part(c *kvpb.Command, version kv.Version) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.remember(partOf(c.Request, fresh.Ordinals[0]), encoded)
+	a.requests.remember(partOf(c.Request, fresh.Ordinals[0]), encoded)
 	return encodeResult(res)
 }
 
 // rememberedResults fills in the results of those transactions of a part that are remembered and counts
 // the others. A refusal means that the id belongs to another request.
-func (a *applier) rememberedResults(c *kvpb.Command, results []*kvpb.TxnResult) (missing int, refusal *kvpb.Result, err error) {
+func (a *requestApplier) rememberedResults(c *kvpb.Command, results []*kvpb.TxnResult) (missing int, refusal *kvpb.Result, err error) {
 	missing = len(results)
 	if a.known.excludes(idOf(partOf(c.Request, 0))) {
 		return missing, nil, nil

@@ -32,7 +32,7 @@ func skipKey(it engine.Iterator, prefix []byte) bool {
 
 // deleteRange is OP_DELETE_RANGE: the least keys of the range that exist, as
 // many as the limit and the command's budget allow. Without a limit, it is all or none.
-func (a *applier) deleteRange(op *kvpb.Op, out *kvpb.OpResult, left *budget) error {
+func (a *recordApplier) deleteRange(op *kvpb.Op, out *kvpb.OpResult, left *budget) error {
 	limit := kv.OpsMax
 	if op.Limit > 0 && op.Limit < kv.OpsMax {
 		limit = int(op.Limit)
@@ -80,7 +80,7 @@ func (a *applier) deleteRange(op *kvpb.Op, out *kvpb.OpResult, left *budget) err
 
 // liveKeys lists keys of [start, end) that exist for the transaction, as many as
 // limit, of those that existed when it began.
-func (a *applier) liveKeys(start, end []byte, limit int) (keys [][]byte, err error) {
+func (a *recordApplier) liveKeys(start, end []byte, limit int) (keys [][]byte, err error) {
 	pieces := a.st.piecesIn(start, end)
 	for i := range pieces {
 		if keys, err = a.liveKeysOf(keys, &pieces[i], start, end, limit); err != nil || len(keys) >= limit {
@@ -91,7 +91,7 @@ func (a *applier) liveKeys(start, end []byte, limit int) (keys [][]byte, err err
 }
 
 // liveKeysOf appends those of one piece.
-func (a *applier) liveKeysOf(keys [][]byte, c *piece, start, end []byte, limit int) ([][]byte, error) {
+func (a *recordApplier) liveKeysOf(keys [][]byte, c *piece, start, end []byte, limit int) ([][]byte, error) {
 	err := a.eachKey(c, start, end, func(it engine.Iterator) (more bool, err error) {
 		value, err := it.Value()
 		if err != nil {
@@ -115,7 +115,7 @@ func (a *applier) liveKeysOf(keys [][]byte, c *piece, start, end []byte, limit i
 
 // eachKey calls visit at the newest record of each key of [start, end) in a piece, until visit
 // returns false. The records include tombstones.
-func (a *applier) eachKey(c *piece, start, end []byte, visit func(engine.Iterator) (more bool, err error)) (err error) {
+func (a *recordApplier) eachKey(c *piece, start, end []byte, visit func(engine.Iterator) (more bool, err error)) (err error) {
 	it, err := a.newest().NewIter(c.dataSpan(start, end))
 	if err != nil {
 		return err
@@ -132,7 +132,7 @@ func (a *applier) eachKey(c *piece, start, end []byte, visit func(engine.Iterato
 }
 
 // newestIn returns the version of the newest change in [start, end), 0 if the shard knows of none.
-func (a *applier) newestIn(start, end []byte) (newest kv.Version, err error) {
+func (a *recordApplier) newestIn(start, end []byte) (newest kv.Version, err error) {
 	left := rangeKeysMax
 	pieces := a.st.piecesIn(start, end)
 	for i := 0; i < len(pieces) && err == nil; i++ {
@@ -158,7 +158,7 @@ func (a *applier) newestIn(start, end []byte) (newest kv.Version, err error) {
 
 // changedIn returns the version of the newest change in the range of a GUARD_UNCHANGED, whichever
 // shards it lies in. v is the version of the transaction.
-func (a *applier) changedIn(g *kvpb.Guard, v kv.Version) (newest kv.Version, err error) {
+func (a *recordApplier) changedIn(g *kvpb.Guard, v kv.Version) (newest kv.Version, err error) {
 	if newest, err = a.newestIn(g.Key, g.EndKey); err != nil {
 		return 0, err
 	}
@@ -179,7 +179,7 @@ func (a *applier) changedIn(g *kvpb.Guard, v kv.Version) (newest kv.Version, err
 
 // withPending adds the keys of a range that the transaction itself made or that other shards have,
 // and sorts.
-func (a *applier) withPending(keys [][]byte, start, end []byte) [][]byte {
+func (a *recordApplier) withPending(keys [][]byte, start, end []byte) [][]byte {
 	added := false
 	for _, t := range a.txn.list {
 		inRange := kv.Span{Start: start, End: end}.Contains(t.key)

@@ -96,9 +96,16 @@ func idOf(r *kvpb.RequestID) (id requestID) {
 	return id
 }
 
+// requestApplier remembers the results of requests by their ids (S9, S10).
+type requestApplier struct {
+	*applyBatch
+	known  idFilter               // of remembered request ids; kept from call to call
+	recent map[requestID]*request // ids that were remembered in this call
+}
+
 // remembered answers a command whose request id decides it: one that was applied
 // before, or may have been (protocols.md rule 11: request ids are remembered). Else it is not done.
-func (a *applier) remembered(r *kvpb.RequestID) (encoded []byte, done bool, err error) {
+func (a *requestApplier) remembered(r *kvpb.RequestID) (encoded []byte, done bool, err error) {
 	result, found, used, err := a.lookUpRequest(r)
 	switch {
 	case err != nil:
@@ -118,7 +125,7 @@ func (a *applier) remembered(r *kvpb.RequestID) (encoded []byte, done bool, err 
 
 // refuseIssued returns the answer to a request that is not remembered, but may have
 // been applied and forgotten by its time of issue; nil if it cannot have been.
-func (a *applier) refuseIssued(q *kvpb.RequestID) *kvpb.Result {
+func (a *requestApplier) refuseIssued(q *kvpb.RequestID) *kvpb.Result {
 	now, floor := a.st.applied.NowMs, a.st.floors.requestFloor
 	switch {
 	case !a.st.datedByShard(q) && q.IssuedMs < floor:
@@ -135,9 +142,9 @@ func (a *applier) refuseIssued(q *kvpb.RequestID) *kvpb.Result {
 
 // lookUpRequest returns the result of a request if it is remembered. used reports whether its
 // id is remembered with another fingerprint.
-func (a *applier) lookUpRequest(q *kvpb.RequestID) (result []byte, found, used bool, err error) {
+func (a *requestApplier) lookUpRequest(q *kvpb.RequestID) (result []byte, found, used bool, err error) {
 	id, floor := idOf(q), a.st.floors.requestFloor
-	for r := a.requests[id]; r != nil; r = r.other {
+	for r := a.recent[id]; r != nil; r = r.other {
 		switch {
 		case r.issuedMs < floor, (r.fingerprint == 0) != (q.Fingerprint == 0):
 		case r.fingerprint != q.Fingerprint:
@@ -166,7 +173,7 @@ func (a *applier) lookUpRequest(q *kvpb.RequestID) (result []byte, found, used b
 
 // findRequest searches all homes for a remembered request with a fingerprint. used reports
 // whether there is another one with the same id.
-func (a *applier) findRequest(id requestID, fingerprint uint64) (at requestAt, found, used bool, err error) {
+func (a *requestApplier) findRequest(id requestID, fingerprint uint64) (at requestAt, found, used bool, err error) {
 	for i := range a.st.homes {
 		lower := append(tablePrefix(nil, a.st.homes[i].space, tableRequests), id[:]...)
 		upper := append(slices.Clone(lower), bytes.Repeat([]byte{0xff}, len(at)-len(id)+1)...)
@@ -194,7 +201,7 @@ func (a *applier) findRequest(id requestID, fingerprint uint64) (at requestAt, f
 }
 
 // readRequest returns the result of a request from the first home that has it.
-func (a *applier) readRequest(at requestAt) (result []byte, found bool, err error) {
+func (a *requestApplier) readRequest(at requestAt) (result []byte, found bool, err error) {
 	for i := range a.st.homes {
 		a.kbuf = issuedKey(a.kbuf[:0], a.st.homes[i].space, at)
 		value, closer, err := a.newest().Get(a.kbuf)
@@ -212,20 +219,20 @@ func (a *applier) readRequest(at requestAt) (result []byte, found bool, err erro
 }
 
 // rememberResult remembers the answer to a request, unless the request waits and will be sent again.
-func (a *applier) rememberResult(q *kvpb.RequestID, txn *kvpb.TxnResult, result []byte) {
+func (a *requestApplier) rememberResult(q *kvpb.RequestID, txn *kvpb.TxnResult, result []byte) {
 	if q != nil && !(q.Waits && txn.Status == kvpb.Status_STATUS_CONDITION_FAILED) {
 		a.remember(q, result)
 	}
 }
 
 // remember keeps the result of a command under its request id.
-func (a *applier) remember(q *kvpb.RequestID, result []byte) {
+func (a *requestApplier) remember(q *kvpb.RequestID, result []byte) {
 	id, date := idOf(q), q.IssuedMs
 	if a.st.datedByShard(q) {
 		date = a.st.applied.NowMs
 	}
 	at := placeOfRequest(date, id, q.Fingerprint)
-	a.requests[id] = &request{issuedMs: date, fingerprint: q.Fingerprint, result: result, other: a.requests[id]}
+	a.recent[id] = &request{issuedMs: date, fingerprint: q.Fingerprint, result: result, other: a.recent[id]}
 	a.known.add(id, date)
 	own := &a.st.homes[0]
 	a.kbuf = issuedKey(a.kbuf[:0], own.space, at)
@@ -243,7 +250,7 @@ func (a *applier) remember(q *kvpb.RequestID, result []byte) {
 // sweepRequests forgets requests whose date is below the floor, each once
 // however many homes have it. It removes them from the replica's own home; past the
 // others it moves the place from which on they count.
-func (a *applier) sweepRequests(left *int) (more bool, err error) {
+func (a *requestApplier) sweepRequests(left *int) (more bool, err error) {
 	f := &a.st.floors
 	if f.requestFloor <= f.requestFrom {
 		return false, nil
@@ -289,7 +296,7 @@ func (a *applier) sweepRequests(left *int) (more bool, err error) {
 
 // forgetBelow moves the start of all homes up to a place, and drops older homes without valid
 // entries.
-func (a *applier) forgetBelow(at requestAt) {
+func (a *requestApplier) forgetBelow(at requestAt) {
 	kept := a.st.homes[:0]
 	for i, h := range a.st.homes {
 		if bytes.Compare(h.from[:], at[:]) < 0 {
@@ -302,19 +309,4 @@ func (a *applier) forgetBelow(at requestAt) {
 		kept = append(kept, h)
 	}
 	a.st.homes = kept
-}
-
-// setSealed adds a value to the batch after writing its checksum into the room at its start.
-func (a *applier) setSealed(key, value []byte) {
-	seal(key, value)
-	a.batch.Set(key, value)
-}
-
-// newest returns a reader that includes the batch's changes if the batch is indexed. Otherwise
-// it returns the engine, and the maps contain the difference.
-func (a *applier) newest() engine.Reader {
-	if a.indexed {
-		return a.batch
-	}
-	return a.eng
 }

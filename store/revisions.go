@@ -38,13 +38,13 @@ func (t *touched) revises() bool {
 }
 
 // makeRevision makes a revision the current one, at version v.
-func (a *applier) makeRevision(revision int64, v kv.Version) {
+func (a *applyBatch) makeRevision(revision int64, v kv.Version) {
 	a.st.ks.revision = revision
 	a.setRow(a.st.row(tableRevisions, revision), int64(v))
 }
 
 // revise counts the changes of a transaction in a keyspace, before they are written (K2).
-func (a *applier) revise(v kv.Version) {
+func (a *recordApplier) revise(v kv.Version) {
 	changed := false
 	for _, t := range a.txn.list {
 		if t.revises() {
@@ -124,7 +124,7 @@ func roundHorizon(src iterSource, s *state, horizon kv.Version, limit int) (roun
 
 // raiseHorizon raises the horizon towards a version, and with it a keyspace's compacted revision. With
 // passNewest, the horizon may end just above the newest revision instead of just below it.
-func (a *applier) raiseHorizon(to kv.Version, passNewest bool, limit int) (more bool, err error) {
+func (a *sweepApplier) raiseHorizon(to kv.Version, passNewest bool, limit int) (more bool, err error) {
 	r, err := roundHorizon(a.newest(), &a.st, to, limit)
 	if err != nil {
 		return false, err

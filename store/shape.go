@@ -169,8 +169,17 @@ func conflict(format string, args ...any) *kvpb.Result {
 	return &kvpb.Result{Status: kvpb.Status_STATUS_CONFLICT, Detail: fmt.Sprintf(format, args...)}
 }
 
+// shapeApplier applies changes of the descriptor: splits, merges, and the stages of a keyspace.
+type shapeApplier struct {
+	*applyBatch
+	records  *recordApplier
+	requests *requestApplier
+	locks    *lockApplier
+	leases   *leaseApplier
+}
+
 // changeShape applies COMMAND_SPLIT_PREPARE to COMMAND_REFUSE_ABSORB, and COMMAND_KEYSPACE.
-func (a *applier) changeShape(c *kvpb.Command, v kv.Version) (*kvpb.Result, error) {
+func (a *shapeApplier) changeShape(c *kvpb.Command, v kv.Version) (*kvpb.Result, error) {
 	if a.shape.seen {
 		return conflict("another change of the range is in the same entry"), nil
 	}
@@ -206,7 +215,7 @@ func (a *applier) changeShape(c *kvpb.Command, v kv.Version) (*kvpb.Result, erro
 }
 
 // checkExpected returns why the shard is not as a change expects it, nil if it is.
-func (a *applier) checkExpected(ch *kvpb.ShapeChange, config bool) *kvpb.Result {
+func (a *shapeApplier) checkExpected(ch *kvpb.ShapeChange, config bool) *kvpb.Result {
 	if g := a.st.desc.Generation; ch.Generation != g {
 		return conflict("the shard is at generation %d, not %d", g, ch.Generation)
 	}
@@ -217,28 +226,28 @@ func (a *applier) checkExpected(ch *kvpb.ShapeChange, config bool) *kvpb.Result 
 }
 
 // appliedResult answers a change that is in force.
-func (a *applier) appliedResult() *kvpb.Result {
+func (a *shapeApplier) appliedResult() *kvpb.Result {
 	return &kvpb.Result{Status: kvpb.Status_STATUS_OK, Index: a.st.applied.Index}
 }
 
 // reshaped notes that the shape changes now, to a descriptor unless it is nil.
-func (a *applier) reshaped(d *kvpb.ShardDescriptor) error {
+func (a *shapeApplier) reshaped(d *kvpb.ShardDescriptor) error {
 	a.shape.changed = true
 	a.st.prepared = prepared{}
-	a.locks = nil
+	a.locks.index = nil
 	if d == nil {
 		return nil
 	}
 	return a.st.describe(d)
 }
 
-func (a *applier) describeAs(change func(d *kvpb.ShardDescriptor)) *kvpb.ShardDescriptor {
+func (a *shapeApplier) describeAs(change func(d *kvpb.ShardDescriptor)) *kvpb.ShardDescriptor {
 	d := proto.Clone(a.st.desc).(*kvpb.ShardDescriptor)
 	change(d)
 	return d
 }
 
-func (a *applier) prepareSplit(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
+func (a *shapeApplier) prepareSplit(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	if no := a.checkExpected(ch, false); no != nil {
 		return no, nil
 	}
@@ -252,11 +261,11 @@ func (a *applier) prepareSplit(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 }
 
 // splitsAt returns why the shard cannot split at a key. A range that is locked stays in one shard.
-func (a *applier) splitsAt(key []byte) (*kvpb.Result, error) {
+func (a *shapeApplier) splitsAt(key []byte) (*kvpb.Result, error) {
 	if !a.st.owns(key) || bytes.Equal(key, a.st.desc.Start) {
 		return conflict("the key is not inside the shard's range"), nil
 	}
-	lock, err := a.lockAround(key, nil)
+	lock, err := a.locks.lockAround(key, nil)
 	if lock == nil {
 		return nil, err
 	}
@@ -265,7 +274,7 @@ func (a *applier) splitsAt(key []byte) (*kvpb.Result, error) {
 
 // split moves the range from the key on to a child (protocols.md rule 9: a split writes both
 // halves at once).
-func (a *applier) split(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
+func (a *shapeApplier) split(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	st := &a.st
 	if st.sibling.GetShard() == ch.Child.Shard {
 		return a.appliedResult(), nil
@@ -306,7 +315,7 @@ func (a *applier) split(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 }
 
 // childOf makes the state of a child, but for its homes.
-func (a *applier) childOf(ch *kvpb.ShapeChange, right counters) (*state, error) {
+func (a *shapeApplier) childOf(ch *kvpb.ShapeChange, right counters) (*state, error) {
 	st := &a.st
 	child := &state{applied: st.applied, floors: st.floors, counters: right, openTxns: st.openTxns, firstLevel: st.firstLevel}
 	child.applied.Index, child.applied.Term, child.applied.ConfigIndex = kv.ChildStartIndex, kv.ChildStartTerm, kv.ChildStartIndex
@@ -324,7 +333,7 @@ func (a *applier) childOf(ch *kvpb.ShapeChange, right counters) (*state, error) 
 
 // shrink removes the child's range from the shard. Both get new homes, and keep the old ones
 // for reading.
-func (a *applier) shrink(child *state, left counters) error {
+func (a *shapeApplier) shrink(child *state, left counters) error {
 	st := &a.st
 	ownHome, childHome, err := a.shape.db.spaces.allocatePair()
 	if err != nil {
@@ -355,7 +364,7 @@ func (a *applier) shrink(child *state, left counters) error {
 // adopt makes the child a replica of this node if it should have one. If the node has or had
 // that replica already, or if none of the child's replicas belongs to it, the data has no owner
 // and is removed.
-func (a *applier) adopt(child *state) (bool, error) {
+func (a *shapeApplier) adopt(child *state) (bool, error) {
 	db := a.shape.db
 	at := slices.IndexFunc(child.desc.Replicas, func(r *kvpb.ReplicaDescriptor) bool { return kv.NodeID(r.Node) == db.node })
 	adopted := db.node != 0 && at >= 0
@@ -390,7 +399,7 @@ func (a *applier) adopt(child *state) (bool, error) {
 
 // lockSpaces keeps others from changing what refers to which space, until the run
 // has been committed.
-func (a *applier) lockSpaces() {
+func (a *shapeApplier) lockSpaces() {
 	if !a.shape.locked {
 		a.shape.db.mu.Lock()
 		a.shape.locked = true

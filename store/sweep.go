@@ -17,10 +17,18 @@ const (
 	skippedMax = 1000
 )
 
+// sweepApplier removes expired keys, old versions, and the contents of a dropped keyspace.
+type sweepApplier struct {
+	*applyBatch
+	records  *recordApplier
+	requests *requestApplier
+	locks    *lockApplier
+}
+
 // sweep applies COMMAND_SWEEP: first what has expired, then request ids, then old
 // versions, as far as its bound allows. Floors rise at once, even where the work
 // below them is not finished, so nothing is ever seen half collected.
-func (a *applier) sweep(args *kvpb.SweepArgs, v kv.Version) (*kvpb.Result, error) {
+func (a *sweepApplier) sweep(args *kvpb.SweepArgs, v kv.Version) (*kvpb.Result, error) {
 	if len(args.ExpireKeys) > 0 {
 		return &kvpb.Result{Status: kvpb.Status_STATUS_OK}, a.expireKeys(args.ExpireKeys, args.ExpireBeforeMs, v)
 	}
@@ -44,7 +52,7 @@ func (a *applier) sweep(args *kvpb.SweepArgs, v kv.Version) (*kvpb.Result, error
 	if more[0], err = a.sweepExpired(args.ExpireBeforeMs, v, &left); err != nil {
 		return nil, err
 	}
-	if more[1], err = a.sweepRequests(&left); err != nil {
+	if more[1], err = a.requests.sweepRequests(&left); err != nil {
 		return nil, err
 	}
 	if more[2], err = a.sweepVersions(&left); err != nil {
@@ -64,7 +72,7 @@ type dueEntry struct {
 // collectDue returns the replica's entries of an index table in [from, below), at most *left of
 // them, and reduces *left. next is where the following sweep must start; more reports whether
 // it would find something immediately.
-func (a *applier) collectDue(table byte, from, below uint64, left *int) (out []dueEntry, next uint64, more bool, err error) {
+func (a *sweepApplier) collectDue(table byte, from, below uint64, left *int) (out []dueEntry, next uint64, more bool, err error) {
 	m, err := openDue(a.newest(), a.st.indexSources(table), table, from, below)
 	if err != nil {
 		return nil, 0, false, err
@@ -96,7 +104,7 @@ func openDue(src iterSource, sources []source, table byte, from, below uint64) (
 }
 
 // forget removes decisions (protocols.md rule 20: decisions outlast their locks).
-func (a *applier) forget(attempts []*kvpb.Attempt) error {
+func (a *sweepApplier) forget(attempts []*kvpb.Attempt) error {
 	for _, at := range attempts {
 		if !a.st.owns(at.Anchor) {
 			continue
@@ -116,7 +124,7 @@ func (a *applier) forget(attempts []*kvpb.Attempt) error {
 
 // sweepExpired deletes the keys whose expiry is at or below a time, at version v. It skips locked
 // keys, and the next sweep begins with the first of them.
-func (a *applier) sweepExpired(beforeMs int64, v kv.Version, left *int) (more bool, err error) {
+func (a *sweepApplier) sweepExpired(beforeMs int64, v kv.Version, left *int) (more bool, err error) {
 	below := uint64(beforeMs) + 1
 	f := &a.st.floors
 	if below <= uint64(f.expireFrom) {
@@ -128,7 +136,7 @@ func (a *applier) sweepExpired(beforeMs int64, v kv.Version, left *int) (more bo
 	}
 	defer a.txn.reset()
 	for _, d := range found {
-		lock, err := a.lockIn(d.key, keyAfter(d.key), nil)
+		lock, err := a.locks.lockIn(d.key, keyAfter(d.key), nil)
 		if err != nil {
 			return false, err
 		}
@@ -136,7 +144,7 @@ func (a *applier) sweepExpired(beforeMs int64, v kv.Version, left *int) (more bo
 			next, more = min(next, d.n), false // not again before the next regular sweep
 			continue
 		}
-		t, err := a.touch(d.key)
+		t, err := a.records.touch(d.key)
 		if err != nil {
 			return false, err
 		}
@@ -145,7 +153,7 @@ func (a *applier) sweepExpired(beforeMs int64, v kv.Version, left *int) (more bo
 		}
 		t.remove()
 	}
-	a.commitTxn(v)
+	a.records.commitTxn(v)
 	f.expireFrom = int64(min(next, math.MaxInt64))
 	return more, nil
 }
@@ -155,7 +163,7 @@ func (a *applier) sweepExpired(beforeMs int64, v kv.Version, left *int) (more bo
 // that was superseded at w, so once w is below the horizon, no read may ask for it. A tombstone
 // below the horizon hides nothing at that point: what it superseded is collected with it, and
 // sweeps proceed in order of versions.
-func (a *applier) sweepVersions(left *int) (more bool, err error) {
+func (a *sweepApplier) sweepVersions(left *int) (more bool, err error) {
 	f := &a.st.floors
 	below := min(f.horizon, a.st.settled()+1) // after a merge, a lock may be older than the horizon
 	if below <= f.changeFrom {

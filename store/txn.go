@@ -47,15 +47,22 @@ var (
 	errResponseTooLarge = &refusal{status: kvpb.Status_STATUS_BAD_COMMAND, detail: "the values that are asked for exceed " + strconv.Itoa(kv.CommandBytesMax) + " bytes"}
 )
 
+// txnApplier evaluates the guards and operations of a transaction.
+type txnApplier struct {
+	*applyBatch
+	records *recordApplier
+	leases  *leaseApplier
+}
+
 // transaction applies one transaction, whole or not at all. An error means that
 // the storage failed.
-func (a *applier) transaction(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnResult, error) {
+func (a *txnApplier) transaction(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnResult, error) {
 	defer a.txn.reset()
 	return a.evaluate(t, v, left)
 }
 
 // evaluate is transaction over an overlay that may hold keys of other shards.
-func (a *applier) evaluate(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnResult, error) {
+func (a *txnApplier) evaluate(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnResult, error) {
 	before := a.st.ks.revision
 	res, err := a.guardAndRun(t, v, left)
 	if err == nil {
@@ -64,7 +71,7 @@ func (a *applier) evaluate(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnRe
 	return res, err
 }
 
-func (a *applier) guardAndRun(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnResult, error) {
+func (a *txnApplier) guardAndRun(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.TxnResult, error) {
 	if no := a.accepts(t); no != nil {
 		return refused(no, v)
 	}
@@ -94,14 +101,14 @@ func (a *applier) guardAndRun(t *kvpb.Txn, v kv.Version, left *budget) (*kvpb.Tx
 		return refused(err, v)
 	}
 	*left = after
-	if a.commitTxn(v) {
+	if a.records.commitTxn(v) {
 		res.Version = uint64(v)
 	}
 	return res, nil
 }
 
 // run evaluates the operations of a branch.
-func (a *applier) run(ops []*kvpb.Op, v kv.Version, left *budget) ([]*kvpb.OpResult, error) {
+func (a *txnApplier) run(ops []*kvpb.Op, v kv.Version, left *budget) ([]*kvpb.OpResult, error) {
 	slab, out := make([]kvpb.OpResult, len(ops)), make([]*kvpb.OpResult, len(ops))
 	for i, op := range ops {
 		out[i] = &slab[i]
@@ -123,15 +130,15 @@ func refused(err error, v kv.Version) (*kvpb.TxnResult, error) {
 
 // guards returns the index of the first guard that does not hold and its key's current version,
 // or -1. v is the version of the transaction.
-func (a *applier) guards(guards []*kvpb.Guard, v kv.Version) (failed int, current kv.Version, err error) {
+func (a *txnApplier) guards(guards []*kvpb.Guard, v kv.Version) (failed int, current kv.Version, err error) {
 	for i, g := range guards {
 		if g.Kind == kvpb.GuardKind_GUARD_UNCHANGED {
-			if newest, err := a.changedIn(g, v); err != nil || newest > kv.Version(g.Versions[0]) {
+			if newest, err := a.records.changedIn(g, v); err != nil || newest > kv.Version(g.Versions[0]) {
 				return i, newest, err
 			}
 			continue
 		}
-		t, err := a.touch(g.Key)
+		t, err := a.records.touch(g.Key)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -146,7 +153,7 @@ func (a *applier) guards(guards []*kvpb.Guard, v kv.Version) (failed int, curren
 	return -1, 0, nil
 }
 
-func (a *applier) holds(g *kvpb.Guard, t *touched) (bool, error) {
+func (a *txnApplier) holds(g *kvpb.Guard, t *touched) (bool, error) {
 	switch g.Kind {
 	case kvpb.GuardKind_GUARD_COMPARE:
 		return a.compare(g, t)
@@ -168,7 +175,7 @@ func (a *applier) holds(g *kvpb.Guard, t *touched) (bool, error) {
 		if !t.now.exists() || t.now.valueLen != len(g.Value) {
 			return false, nil
 		}
-		rec, err := a.record(t)
+		rec, err := a.records.record(t)
 		return err == nil && bytes.Equal(rec.value, g.Value), err
 	}
 }
@@ -183,19 +190,19 @@ func containsVersion(versions []uint64, v kv.Version) bool {
 }
 
 // op evaluates one operation over what the transaction has done so far.
-func (a *applier) op(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget) error {
+func (a *txnApplier) op(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget) error {
 	if op.Read {
 		if err := a.readSmall(op, out, left); err != nil {
 			return err
 		}
 	}
 	if op.Kind == kvpb.OpKind_OP_DELETE_RANGE {
-		return a.deleteRange(op, out, left)
+		return a.records.deleteRange(op, out, left)
 	}
 	if op.Kind >= kvpb.OpKind_OP_TXN && op.Kind != kvpb.OpKind_OP_LOAD {
 		return a.keyspaceOp(op, v, out, left)
 	}
-	t, err := a.touch(op.Key)
+	t, err := a.records.touch(op.Key)
 	if err != nil {
 		return err
 	}
@@ -221,7 +228,7 @@ func (a *applier) op(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget
 		}
 		if t.now.exists() {
 			out.ExpiresMs = a.expiry(op.TtlMs)
-			err = a.setExpiry(t, out.ExpiresMs)
+			err = a.records.setExpiry(t, out.ExpiresMs)
 		}
 		return err
 	case kvpb.OpKind_OP_GET:
@@ -231,14 +238,14 @@ func (a *applier) op(op *kvpb.Op, v kv.Version, out *kvpb.OpResult, left *budget
 		if left.bytes -= len(t.key) + t.now.valueLen; left.bytes < 0 {
 			return errResponseTooLarge
 		}
-		out.Item, err = a.item(t)
+		out.Item, err = a.records.item(t)
 		return err
 	}
 	return nil
 }
 
 // expiry returns the time at which a time to live ends, 0 for none.
-func (a *applier) expiry(ttlMs int64) int64 {
+func (a *applyBatch) expiry(ttlMs int64) int64 {
 	if ttlMs == 0 {
 		return 0
 	}
@@ -250,11 +257,11 @@ func (a *applier) expiry(ttlMs int64) int64 {
 }
 
 // number returns the decimal value of a key and its record, zero if the key does not exist.
-func (a *applier) number(t *touched) (n int64, rec record, err error) {
+func (a *txnApplier) number(t *touched) (n int64, rec record, err error) {
 	if !t.now.exists() {
 		return 0, rec, nil
 	}
-	if rec, err = a.record(t); err != nil {
+	if rec, err = a.records.record(t); err != nil {
 		return 0, rec, err
 	}
 	if n, err = strconv.ParseInt(string(rec.value), 10, 64); err != nil {
@@ -264,7 +271,7 @@ func (a *applier) number(t *touched) (n int64, rec record, err error) {
 }
 
 // add is OP_ADD: it keeps an expiry and a content type unless it is given others.
-func (a *applier) add(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult) error {
+func (a *txnApplier) add(op *kvpb.Op, t *touched, v kv.Version, out *kvpb.OpResult) error {
 	number, rec, err := a.number(t)
 	if err != nil {
 		return err
