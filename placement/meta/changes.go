@@ -120,7 +120,7 @@ func (s *State) Ages(now time.Time) (change, operation time.Duration) {
 }
 
 // changing describes what is being done to a shard, "" if nothing is.
-func (s *State) changing(shard kv.ShardID) string {
+func (s *draft) changing(shard kv.ShardID) string {
 	if s.Move(shard) != nil {
 		return "a replica of it is being moved"
 	}
@@ -174,8 +174,8 @@ func without[T any](list []*T, id uint64, key func(*T) uint64) []*T {
 	return slices.Delete(slices.Clone(list), i, i+1)
 }
 
-// event adds an event. The receiver is not shared yet.
-func (s *State) event(at int64, kind string, node, shard uint64, detail string) {
+// event adds an event.
+func (s *draft) event(at int64, kind string, node, shard uint64, detail string) {
 	h := &s.history
 	h.events = append(slices.Clip(h.events), &metapb.Event{Seq: h.nextEvent, TimeMs: at, Kind: kind, Node: node, Shard: shard, Detail: detail})
 	h.nextEvent++
@@ -184,8 +184,8 @@ func (s *State) event(at int64, kind string, node, shard uint64, detail string) 
 	}
 }
 
-// begin adds a running operation and returns it. The receiver is not shared yet.
-func (s *State) begin(at int64, kind kv.OperationKind, op *metapb.Operation) *metapb.Operation {
+// begin adds a running operation and returns it.
+func (s *draft) begin(at int64, kind kv.OperationKind, op *metapb.Operation) *metapb.Operation {
 	h := &s.history
 	op.Id, op.Kind, op.State, op.StartedMs, op.UpdatedMs = h.nextOperation, string(kind), string(kv.OperationRunning), at, at
 	h.nextOperation++
@@ -205,8 +205,8 @@ func (s *State) RunningOperations() int {
 }
 
 // end ends an operation that is under way and forgets the oldest that ended
-// before. The receiver is not shared yet. Nothing happens for id 0.
-func (s *State) end(at int64, id uint64, state kv.OperationState, reason string) {
+// before. Nothing happens for id 0.
+func (s *draft) end(at int64, id uint64, state kv.OperationState, reason string) {
 	op := s.Operation(id)
 	if op == nil || op.State != string(kv.OperationRunning) {
 		return

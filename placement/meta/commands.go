@@ -30,9 +30,8 @@ func refuse(code kv.Code, format string, args ...any) *metapb.Result {
 	return &metapb.Result{Error: kv.ToWire(kv.Errorf(code, kv.OutcomeNotApplied, format, args...))}
 }
 
-// command returns the state after c and the answer to it. The state is s itself if nothing
-// changed. At is the entry's time, in milliseconds since the Unix epoch.
-func (s *State) command(c *metapb.Command, at int64) (*State, *metapb.Result) {
+// apply dispatches a command.
+func (s *draft) apply(c *metapb.Command, at int64) *metapb.Result {
 	switch body := c.Body.(type) {
 	case *metapb.Command_FoundCluster:
 		return s.foundCluster(body.FoundCluster, at)
@@ -89,70 +88,67 @@ func (s *State) command(c *metapb.Command, at int64) (*State, *metapb.Result) {
 	case *metapb.Command_SettleKeyspace:
 		return s.settleKeyspace(body.SettleKeyspace, at)
 	case *metapb.Command_NoteBackup:
-		next := *s
-		next.backupMs = at
-		return &next, &metapb.Result{}
+		s.backupMs = at
+		return &metapb.Result{}
 	default:
-		return s, refuse(kv.CodeInternal, "no rule for this command")
+		return refuse(kv.CodeInternal, "no rule for this command")
 	}
 }
 
 // allowEntries never takes a format back: entries of it may be in the logs.
-func (s *State) allowEntries(c *metapb.AllowEntries) (*State, *metapb.Result) {
+func (s *draft) allowEntries(c *metapb.AllowEntries) *metapb.Result {
 	if c.GetFormat() <= s.EntryFormat() {
-		return s, &metapb.Result{}
+		return s.noChange(&metapb.Result{})
 	}
-	next := *s
-	next.entryFormat = c.Format
-	return &next, &metapb.Result{}
+	s.entryFormat = c.Format
+	return &metapb.Result{}
 }
 
-func (s *State) foundCluster(c *metapb.FoundCluster, at int64) (*State, *metapb.Result) {
+func (s *draft) foundCluster(c *metapb.FoundCluster, at int64) *metapb.Result {
 	set := c.GetSettings()
 	switch {
 	case s.clusterID != "":
-		return s, refuse(kv.CodeConflict, "the cluster was founded already, as %s", s.clusterID)
+		return refuse(kv.CodeConflict, "the cluster was founded already, as %s", s.clusterID)
 	case c.GetClusterId() == "" || len(c.ClusterId) > nameBytesMax:
-		return s, refuse(kv.CodeInvalid, "a cluster id has 1 to %d bytes", nameBytesMax)
+		return refuse(kv.CodeInvalid, "a cluster id has 1 to %d bytes", nameBytesMax)
 	case set.GetReplicationFactor() < 1 || set.GetReplicationFactor() > kv.ReplicationFactorMax:
-		return s, refuse(kv.CodeInvalid, "replication factor %d: want 1 to %d", set.GetReplicationFactor(), kv.ReplicationFactorMax)
+		return refuse(kv.CodeInvalid, "replication factor %d: want 1 to %d", set.GetReplicationFactor(), kv.ReplicationFactorMax)
 	}
 	if err := CheckSplitPoints(set.SplitPoints); err != nil {
-		return s, &metapb.Result{Error: kv.ToWire(err)}
+		return &metapb.Result{Error: kv.ToWire(err)}
 	}
 	config, err := foundConfig(set)
 	if err != nil {
-		return s, &metapb.Result{Error: kv.ToWire(err)}
+		return &metapb.Result{Error: kv.ToWire(err)}
 	}
-	next := *s
-	next.clusterID = c.ClusterId
-	next.settings, next.config, next.entryFormat = proto.CloneOf(set), config, c.EntryFormat
-	return next.register(c.GetFounder(), s, at)
+	s.clusterID = c.ClusterId
+	s.settings, s.config, s.entryFormat = proto.CloneOf(set), config, c.EntryFormat
+	return s.register(c.GetFounder(), at)
 }
 
-func (s *State) registerNode(c *metapb.RegisterNode, at int64) (*State, *metapb.Result) {
+func (s *draft) registerNode(c *metapb.RegisterNode, at int64) *metapb.Result {
 	if s.clusterID == "" || c.GetClusterId() != s.clusterID {
-		return s, refuse(kv.CodeConflict, "this is cluster %q, not %q", s.clusterID, c.GetClusterId())
+		return refuse(kv.CodeConflict, "this is cluster %q, not %q", s.clusterID, c.GetClusterId())
 	}
-	return s.register(c.GetNode(), s, at)
+	return s.register(c.GetNode(), at)
 }
 
-// register adds or updates a node. If it refuses, it returns the state old.
-func (s *State) register(n *metapb.Node, old *State, at int64) (*State, *metapb.Result) {
+// register adds or updates a node.
+func (s *draft) register(n *metapb.Node, at int64) *metapb.Result {
 	if n.GetId() == 0 || n.GetPeerAddress() == "" {
-		return old, refuse(kv.CodeInvalid, "a node needs an id and a peer address")
+		return refuse(kv.CodeInvalid, "a node needs an id and a peer address")
 	}
 	for _, text := range []string{n.Name, n.Zone, n.HttpAddress, n.PeerAddress, n.Release, n.ConsoleAddress} {
 		if len(text) > nameBytesMax {
-			return old, refuse(kv.CodeTooLarge, "a node's name, zone, addresses and release have at most %d bytes each", nameBytesMax)
+			return refuse(kv.CodeTooLarge, "a node's name, zone, addresses and release have at most %d bytes each", nameBytesMax)
 		}
 	}
 	if len(n.StartCommand) > commandBytesMax || len(n.StopCommand) > commandBytesMax {
-		return old, refuse(kv.CodeTooLarge, "the commands that start and stop a node have at most %d bytes each", commandBytesMax)
+		return refuse(kv.CodeTooLarge, "the commands that start and stop a node have at most %d bytes each", commandBytesMax)
 	}
 	known := s.Node(kv.NodeID(n.Id))
 	if known.GetState() == metapb.NodeState_NODE_REMOVED {
-		return old, refuse(kv.CodeConflict, "node %s was removed from the cluster: to add this machine again, start it with an empty data directory", kv.NodeID(n.Id))
+		return refuse(kv.CodeConflict, "node %s was removed from the cluster: to add this machine again, start it with an empty data directory", kv.NodeID(n.Id))
 	}
 	record := &metapb.Node{
 		Id: n.Id, Name: n.Name, Zone: n.Zone, HttpAddress: n.HttpAddress, PeerAddress: n.PeerAddress, Release: n.Release,
@@ -164,25 +160,26 @@ func (s *State) register(n *metapb.Node, old *State, at int64) (*State, *metapb.
 	}
 	for _, other := range s.nodes {
 		if other.Name == record.Name && other.Id != n.Id && other.State != metapb.NodeState_NODE_REMOVED {
-			return old, refuse(kv.CodeConflict,
+			return refuse(kv.CodeConflict,
 				"the name %q belongs to node %s at %s: choose another name, or remove that node first",
 				record.Name, kv.NodeID(other.Id), other.PeerAddress)
 		}
 	}
 	if known != nil {
 		if SameNode(known, record) && known.State != metapb.NodeState_NODE_REMOVED {
-			return s, &metapb.Result{Node: known}
+			return s.noChange(&metapb.Result{Node: known})
 		}
 		record.State, record.Ordinal, record.MetaIncarnation = known.State, known.Ordinal, known.MetaIncarnation
 		if known.State == metapb.NodeState_NODE_REMOVED {
 			record.State = metapb.NodeState_NODE_ACTIVE // only with the planted fault
 		}
-		return s.withNode(record), &metapb.Result{Node: record}
+		s.putNode(record)
+		return &metapb.Result{Node: record}
 	}
-	next := s.withNode(record)
-	next.nextOrdinal++
-	next.event(at, EventNodeJoined, record.Id, 0, inZone(fmt.Sprintf("node %s at %s joined", record.Name, record.PeerAddress), record.Zone))
-	return next, &metapb.Result{Node: record}
+	s.putNode(record)
+	s.nextOrdinal++
+	s.event(at, EventNodeJoined, record.Id, 0, inZone(fmt.Sprintf("node %s at %s joined", record.Name, record.PeerAddress), record.Zone))
+	return &metapb.Result{Node: record}
 }
 
 func inZone(text, zone string) string {
@@ -192,21 +189,21 @@ func inZone(text, zone string) string {
 	return text + " in zone " + zone
 }
 
-func (s *State) setNodeState(c *metapb.SetNodeState, at int64) (*State, *metapb.Result) {
+func (s *draft) setNodeState(c *metapb.SetNodeState, at int64) *metapb.Result {
 	known := s.Node(kv.NodeID(c.GetNode()))
 	switch {
 	case known == nil:
-		return s, refuse(kv.CodeNotFound, "no node %s", kv.NodeID(c.GetNode()))
+		return refuse(kv.CodeNotFound, "no node %s", kv.NodeID(c.GetNode()))
 	case known.State == c.State:
-		return s, &metapb.Result{Node: known}
+		return s.noChange(&metapb.Result{Node: known})
 	case known.State == metapb.NodeState_NODE_REMOVED:
-		return s, refuse(kv.CodeConflict, "node %s was removed", kv.NodeID(c.Node))
+		return refuse(kv.CodeConflict, "node %s was removed", kv.NodeID(c.Node))
 	}
 	kind, detail := "", ""
 	switch c.State {
 	case metapb.NodeState_NODE_ACTIVE, metapb.NodeState_NODE_DRAINING:
 		if known.State == metapb.NodeState_NODE_REMOVING {
-			return s, refuse(kv.CodeConflict, "node %s is being removed: cancel that operation first", known.Name)
+			return refuse(kv.CodeConflict, "node %s is being removed: cancel that operation first", known.Name)
 		}
 		kind, detail = EventNodeDraining, fmt.Sprintf("node %s is draining: its leaders move away", known.Name)
 		if c.State == metapb.NodeState_NODE_ACTIVE {
@@ -215,64 +212,63 @@ func (s *State) setNodeState(c *metapb.SetNodeState, at int64) (*State, *metapb.
 	case metapb.NodeState_NODE_REMOVED:
 		for _, h := range s.shards {
 			if ReplicaOf(h.Current, c.Node) != nil {
-				return s, refuse(kv.CodeConflict, "node %s still holds a replica of shard %d", kv.NodeID(c.Node), h.Current.Shard)
+				return refuse(kv.CodeConflict, "node %s still holds a replica of shard %d", kv.NodeID(c.Node), h.Current.Shard)
 			}
 		}
 		for _, m := range s.changes.moves {
 			if m.Add.GetNode() == c.Node {
-				return s, refuse(kv.CodeConflict, "a replica of shard %d is on its way to node %s", m.Shard, kv.NodeID(c.Node))
+				return refuse(kv.CodeConflict, "a replica of shard %d is on its way to node %s", m.Shard, kv.NodeID(c.Node))
 			}
 		}
 		kind, detail = EventNodeRemoved, fmt.Sprintf("node %s was removed", known.Name)
 	default:
-		return s, refuse(kv.CodeInvalid, "no such node state: %d", c.State)
+		return refuse(kv.CodeInvalid, "no such node state: %d", c.State)
 	}
 	record := proto.CloneOf(known)
 	record.State = c.State
-	next := s.withNode(record)
-	next.event(at, kind, c.Node, 0, detail)
+	s.putNode(record)
+	s.event(at, kind, c.Node, 0, detail)
 	if op := s.RunningRemoval(c.Node); op != nil && c.State == metapb.NodeState_NODE_REMOVED {
-		next.end(at, op.Id, kv.OperationDone, "")
+		s.end(at, op.Id, kv.OperationDone, "")
 	}
-	return next, &metapb.Result{Node: record}
+	return &metapb.Result{Node: record}
 }
 
-func (s *State) createShards(c *metapb.CreateShards, at int64) (*State, *metapb.Result) {
+func (s *draft) createShards(c *metapb.CreateShards, at int64) *metapb.Result {
 	first := s.nextShard
 	if s.clusterID == "" || len(s.shards) > 0 {
-		return s, refuse(kv.CodeConflict, "the initial shards are made once, after founding")
+		return refuse(kv.CodeConflict, "the initial shards are made once, after founding")
 	}
 	if len(c.GetShards()) == 0 || len(c.Shards) > initialShardsMax {
-		return s, refuse(kv.CodeInvalid, "want 1 to %d initial shards", initialShardsMax)
+		return refuse(kv.CodeInvalid, "want 1 to %d initial shards", initialShardsMax)
 	}
-	next := *s
-	next.shards, next.segments = nil, nil
+	s.shards, s.segments = nil, nil
 	var end []byte
 	for i, d := range c.Shards {
 		if d.GetShard() != first+uint64(i) || d.Generation != FirstShardGeneration || !bytes.Equal(d.Start, end) || i > 0 && len(end) == 0 {
-			return s, refuse(kv.CodeConflict, "initial shard %d does not continue the one before it", i)
+			return refuse(kv.CodeConflict, "initial shard %d does not continue the one before it", i)
 		}
 		if !rangeOK(d.Start, d.End) || len(d.End) > kv.KeyBytesMax {
-			return s, refuse(kv.CodeInvalid, "initial shard %d has no keys or too long an end", i)
+			return refuse(kv.CodeInvalid, "initial shard %d has no keys or too long an end", i)
 		}
 		if err := s.checkInitialReplicas(d); err != nil {
-			return s, &metapb.Result{Error: kv.ToWire(err)}
+			return &metapb.Result{Error: kv.ToWire(err)}
 		}
 		end = d.End
-		next.shards = append(next.shards, &metapb.Shard{
+		s.shards = append(s.shards, &metapb.Shard{
 			Current: proto.CloneOf(d), State: metapb.ShardState_SHARD_CREATING, Initial: proto.CloneOf(d),
 			NextIncarnation: FirstShardIncarnation + 1, ChangedMs: at,
 		})
-		next.segments = append(next.segments, segment{start: slices.Clone(d.Start), shard: kv.ShardID(d.Shard), generation: d.Generation})
+		s.segments = append(s.segments, segment{start: slices.Clone(d.Start), shard: kv.ShardID(d.Shard), generation: d.Generation})
 	}
 	if len(end) != 0 {
-		return s, refuse(kv.CodeInvalid, "the initial shards end at %q, not at the end of the key space", end)
+		return refuse(kv.CodeInvalid, "the initial shards end at %q, not at the end of the key space", end)
 	}
-	next.nextShard += uint64(len(c.Shards))
-	return &next, &metapb.Result{FirstShard: first}
+	s.nextShard += uint64(len(c.Shards))
+	return &metapb.Result{FirstShard: first}
 }
 
-func (s *State) checkInitialReplicas(d *kvpb.ShardDescriptor) error {
+func (s *draft) checkInitialReplicas(d *kvpb.ShardDescriptor) error {
 	seen := map[uint64]bool{}
 	for _, r := range d.Replicas {
 		n := s.Node(kv.NodeID(r.GetNode()))
@@ -288,13 +284,13 @@ func (s *State) checkInitialReplicas(d *kvpb.ShardDescriptor) error {
 	return nil
 }
 
-func (s *State) allocateShards(c *metapb.AllocateShards) (*State, *metapb.Result) {
+func (s *draft) allocateShards(c *metapb.AllocateShards) *metapb.Result {
 	if c.GetCount() == 0 || c.Count > allocateShardsMax {
-		return s, refuse(kv.CodeInvalid, "want 1 to %d shard ids at a time", allocateShardsMax)
+		return refuse(kv.CodeInvalid, "want 1 to %d shard ids at a time", allocateShardsMax)
 	}
-	next := *s
-	next.nextShard += uint64(c.Count)
-	return &next, &metapb.Result{FirstShard: s.nextShard}
+	first := s.nextShard
+	s.nextShard += uint64(c.Count)
+	return &metapb.Result{FirstShard: first}
 }
 
 // CheckSplitPoints returns an error unless the points ascend strictly and are keys.

@@ -12,30 +12,29 @@ import (
 
 // beginMove records a change of a shard's replicas and assigns the new one its incarnation
 // (decision 0011).
-func (s *State) beginMove(c *metapb.BeginMove, at int64) (*State, *metapb.Result) {
+func (s *draft) beginMove(c *metapb.BeginMove, at int64) *metapb.Result {
 	shard := kv.ShardID(c.GetShard())
 	h := s.Shard(shard)
 	switch {
 	case h == nil:
-		return s, refuse(kv.CodeNotFound, "no shard %s", shard)
+		return refuse(kv.CodeNotFound, "no shard %s", shard)
 	case h.State != metapb.ShardState_SHARD_ACTIVE:
-		return s, refuse(kv.CodeConflict, "shard %s has not come up yet", shard)
+		return refuse(kv.CodeConflict, "shard %s has not come up yet", shard)
 	case c.ConfigIndex != 0 && c.ConfigIndex != h.ConfigIndex:
-		return s, refuse(kv.CodeConflict, "shard %s has configuration %d, not %d", shard, h.ConfigIndex, c.ConfigIndex)
+		return refuse(kv.CodeConflict, "shard %s has configuration %d, not %d", shard, h.ConfigIndex, c.ConfigIndex)
 	case len(s.changes.moves) >= movesMax || c.Ordered && s.RunningOperations() >= operationsRunning:
-		return s, refuse(kv.CodeOverloaded, "too many moves or operations are under way")
+		return refuse(kv.CodeOverloaded, "too many moves or operations are under way")
 	}
 	if why := s.changing(shard); why != "" && !s.aligns(shard, c.Reason) {
-		return s, refuse(kv.CodeConflict, "shard %s: %s", shard, why)
+		return refuse(kv.CodeConflict, "shard %s: %s", shard, why)
 	}
 	m := &metapb.Move{Shard: c.Shard, Reason: c.Reason, SinceMs: at}
 	if err := s.checkMove(h, c); err != nil {
-		return s, &metapb.Result{Error: kv.ToWire(err)}
+		return &metapb.Result{Error: kv.ToWire(err)}
 	}
 	if err := s.checkMoveByRule(h.Current, c); err != nil {
-		return s, &metapb.Result{Error: kv.ToWire(err)}
+		return &metapb.Result{Error: kv.ToWire(err)}
 	}
-	next := *s
 	if c.Add != 0 {
 		m.Add = &kvpb.ReplicaDescriptor{Node: c.Add, Incarnation: nextIncarnation(h), Role: kvpb.ReplicaRole_ROLE_VOTER}
 		if c.Reason == metapb.MoveReason_MOVE_GROW && !s.firstLevel() && Alone(h.Current, s.CopiesOf(h.Current)) {
@@ -43,31 +42,31 @@ func (s *State) beginMove(c *metapb.BeginMove, at int64) (*State, *metapb.Result
 		}
 		record := proto.CloneOf(h)
 		record.NextIncarnation = m.Add.Incarnation + 1
-		next.shards = with(s.shards, record, shardOf)
+		s.shards = with(s.shards, record, shardOf)
 	}
 	if c.Remove != 0 {
 		m.Remove = proto.CloneOf(ReplicaOf(h.Current, c.Remove))
 	}
 	var op *metapb.Operation
 	if c.Ordered {
-		op = next.begin(at, kv.OperationMove, &metapb.Operation{
+		op = s.begin(at, kv.OperationMove, &metapb.Operation{
 			Target: fmt.Sprintf("shard %s: %s", shard, s.MoveText(m)), Shard: c.Shard, Node: c.Add, Total: 1, Cancellable: true,
 		})
 		m.Operation = op.Id
 	}
-	next.changes.moves = with(s.changes.moves, m, (*metapb.Move).GetShard)
-	next.event(at, EventMoveStarted, c.Add, c.Shard, fmt.Sprintf("shard %s: %s (%s)", shard, s.MoveText(m), ReasonText(c.Reason)))
-	return &next, &metapb.Result{Move: m, Operation: op}
+	s.changes.moves = with(s.changes.moves, m, (*metapb.Move).GetShard)
+	s.event(at, EventMoveStarted, c.Add, c.Shard, fmt.Sprintf("shard %s: %s (%s)", shard, s.MoveText(m), ReasonText(c.Reason)))
+	return &metapb.Result{Move: m, Operation: op}
 }
 
 // aligns reports whether a move belongs to the merge that its shard waits for.
-func (s *State) aligns(shard kv.ShardID, reason metapb.MoveReason) bool {
+func (s *draft) aligns(shard kv.ShardID, reason metapb.MoveReason) bool {
 	m := s.Merge(shard)
 	return reason == metapb.MoveReason_MOVE_ALIGN && m != nil && m.Right == uint64(shard) &&
 		m.Stage == metapb.MergeStage_MERGE_ALIGNING && s.Move(shard) == nil
 }
 
-func (s *State) checkMove(h *metapb.Shard, c *metapb.BeginMove) error {
+func (s *draft) checkMove(h *metapb.Shard, c *metapb.BeginMove) error {
 	conflict := func(format string, args ...any) error {
 		return kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, format, args...)
 	}
@@ -99,20 +98,18 @@ func (s *State) checkMove(h *metapb.Shard, c *metapb.BeginMove) error {
 
 // cancelMove stops a move. If the new replica was added already, the move stays under way until
 // that is removed again.
-func (s *State) cancelMove(c *metapb.Move, at int64) (*State, *metapb.Result) {
+func (s *draft) cancelMove(c *metapb.Move, at int64) *metapb.Result {
 	m := s.Move(kv.ShardID(c.GetShard()))
 	if m == nil || m.Add.GetIncarnation() != c.GetAdd().GetIncarnation() || m.Remove.GetIncarnation() != c.GetRemove().GetIncarnation() ||
 		m.SinceMs != c.GetSinceMs() {
-		return s, refuse(kv.CodeConflict, "that move of shard %d is over", c.GetShard())
+		return refuse(kv.CodeConflict, "that move of shard %d is over", c.GetShard())
 	}
-	next := *s
-	next.cancel(m, at)
-	return &next, &metapb.Result{Move: m}
+	s.cancel(m, at)
+	return &metapb.Result{Move: m}
 }
 
-// cancel marks a move as cancelled and ends it if nothing of it has happened. The
-// receiver is not shared yet.
-func (s *State) cancel(m *metapb.Move, at int64) {
+// cancel marks a move as cancelled and ends it if nothing of it has happened.
+func (s *draft) cancel(m *metapb.Move, at int64) {
 	if m.Cancelled {
 		return
 	}
@@ -122,8 +119,8 @@ func (s *State) cancel(m *metapb.Move, at int64) {
 	s.settleMove(m, s.Shard(kv.ShardID(m.Shard)).Current, at)
 }
 
-// settle ends the changes that a report shows to be complete. The receiver is not shared yet.
-func (s *State) settle(h *metapb.Shard, at int64) {
+// settle ends the changes that a report shows to be complete.
+func (s *draft) settle(h *metapb.Shard, at int64) {
 	d := h.Current
 	if m := s.Move(kv.ShardID(d.Shard)); m != nil {
 		s.settleMove(m, d, at)
@@ -134,7 +131,7 @@ func (s *State) settle(h *metapb.Shard, at int64) {
 
 // settleMove ends a move if the configuration shows its result: the new replica votes, or follows
 // if it was to be a copy, and the old one is gone.
-func (s *State) settleMove(m *metapb.Move, d *kvpb.ShardDescriptor, at int64) {
+func (s *draft) settleMove(m *metapb.Move, d *kvpb.ShardDescriptor, at int64) {
 	added := FindReplica(d, m.Add)
 	votes := added != nil && added.Role == kvpb.ReplicaRole_ROLE_VOTER
 	gone := FindReplica(d, m.Remove) == nil

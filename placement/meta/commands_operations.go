@@ -66,7 +66,7 @@ func (s *State) CountReplicas(node uint64) int64 {
 }
 
 // votesOn reports whether a shard has a voter on a node.
-func (s *State) votesOn(node uint64) bool {
+func (s *draft) votesOn(node uint64) bool {
 	return slices.ContainsFunc(s.shards, func(h *metapb.Shard) bool {
 		return ReplicaOf(h.Current, node).GetRole() == kvpb.ReplicaRole_ROLE_VOTER
 	})
@@ -74,16 +74,16 @@ func (s *State) votesOn(node uint64) bool {
 
 // removeNode begins to remove a node, if enough others stay or no shard needs it. If that
 // operation is already running, it is returned.
-func (s *State) removeNode(c *metapb.RemoveNode, at int64) (*State, *metapb.Result) {
+func (s *draft) removeNode(c *metapb.RemoveNode, at int64) *metapb.Result {
 	known := s.Node(kv.NodeID(c.GetNode()))
 	if known == nil {
-		return s, refuse(kv.CodeNotFound, "no node %s", kv.NodeID(c.GetNode()))
+		return refuse(kv.CodeNotFound, "no node %s", kv.NodeID(c.GetNode()))
 	}
 	if known.State == metapb.NodeState_NODE_REMOVED {
-		return s, refuse(kv.CodeConflict, "node %s was removed already", known.Name)
+		return refuse(kv.CodeConflict, "node %s was removed already", known.Name)
 	}
 	if op := s.RunningRemoval(c.Node); op != nil {
-		return s, &metapb.Result{Operation: op, Node: known}
+		return s.noChange(&metapb.Result{Operation: op, Node: known})
 	}
 	stay := 0
 	for _, n := range s.nodes {
@@ -94,40 +94,39 @@ func (s *State) removeNode(c *metapb.RemoveNode, at int64) (*State, *metapb.Resu
 	rf := int(s.config.ReplicationFactor)
 	switch {
 	case stay < rf && (s.firstLevel() || s.votesOn(c.Node)):
-		return s, refuse(kv.CodeConflict, "without node %s there would be %d nodes for %d replicas of each shard: add a node first, or lower the "+
+		return refuse(kv.CodeConflict, "without node %s there would be %d nodes for %d replicas of each shard: add a node first, or lower the "+
 			"replication factor (quorate config set replication_factor=%d)", known.Name, stay, rf, max(1, stay))
 	case s.RunningOperations() >= operationsRunning:
-		return s, refuse(kv.CodeOverloaded, "too many operations are under way")
+		return refuse(kv.CodeOverloaded, "too many operations are under way")
 	}
 	if err := s.checkRemovalByRules(c.Node); err != nil {
-		return s, &metapb.Result{Error: kv.ToWire(err)}
+		return &metapb.Result{Error: kv.ToWire(err)}
 	}
 	record := proto.CloneOf(known)
 	record.State = metapb.NodeState_NODE_REMOVING
-	next := s.withNode(record)
-	op := next.begin(at, kv.OperationRemoveNode, &metapb.Operation{
+	s.putNode(record)
+	op := s.begin(at, kv.OperationRemoveNode, &metapb.Operation{
 		Target: "node " + known.Name, Node: c.Node, Total: s.CountReplicas(c.Node), Cancellable: true,
 	})
-	next.event(at, EventNodeRemoving, c.Node, 0, fmt.Sprintf("node %s is being removed: its %d replicas move off", known.Name, op.Total))
-	return next, &metapb.Result{Operation: op, Node: record}
+	s.event(at, EventNodeRemoving, c.Node, 0, fmt.Sprintf("node %s is being removed: its %d replicas move off", known.Name, op.Total))
+	return &metapb.Result{Operation: op, Node: record}
 }
 
 // beginRebalance begins to even out replicas and leaders. If that operation is already running,
 // it is returned.
-func (s *State) beginRebalance(at int64) (*State, *metapb.Result) {
+func (s *draft) beginRebalance(at int64) *metapb.Result {
 	if op := s.RunningRebalance(); op != nil {
-		return s, &metapb.Result{Operation: op}
+		return s.noChange(&metapb.Result{Operation: op})
 	}
 	switch {
 	case s.clusterID == "":
-		return s, refuse(kv.CodeConflict, "the cluster is not founded yet")
+		return refuse(kv.CodeConflict, "the cluster is not founded yet")
 	case s.RunningOperations() >= operationsRunning:
-		return s, refuse(kv.CodeOverloaded, "too many operations are under way")
+		return refuse(kv.CodeOverloaded, "too many operations are under way")
 	}
-	next := *s
-	op := next.begin(at, kv.OperationRebalance, &metapb.Operation{Target: "the cluster", Cancellable: true})
-	next.event(at, EventRebalance, 0, 0, "replicas and leaders are being balanced")
-	return &next, &metapb.Result{Operation: op}
+	op := s.begin(at, kv.OperationRebalance, &metapb.Operation{Target: "the cluster", Cancellable: true})
+	s.event(at, EventRebalance, 0, 0, "replicas and leaders are being balanced")
+	return &metapb.Result{Operation: op}
 }
 
 // RunningRebalance returns the running rebalance, nil if there is none.
@@ -142,38 +141,37 @@ func (s *State) RunningRebalance() *metapb.Operation {
 
 // endOperation ends an operation, or cancels it. Cancelling undoes what the operation began, as far
 // as possible.
-func (s *State) endOperation(c *metapb.EndOperation, at int64) (*State, *metapb.Result) {
+func (s *draft) endOperation(c *metapb.EndOperation, at int64) *metapb.Result {
 	op := s.Operation(c.GetId())
 	state := kv.OperationState(c.State)
 	switch {
 	case op == nil:
-		return s, refuse(kv.CodeNotFound, "no operation %d, or it ended long ago", c.GetId())
+		return refuse(kv.CodeNotFound, "no operation %d, or it ended long ago", c.GetId())
 	case op.State != string(kv.OperationRunning):
-		return s, refuse(kv.CodeConflict, "operation %d is over: %s", op.Id, op.State)
+		return refuse(kv.CodeConflict, "operation %d is over: %s", op.Id, op.State)
 	case state != kv.OperationDone && state != kv.OperationFailed && state != kv.OperationCancelled:
-		return s, refuse(kv.CodeInvalid, "no such final state: %q", c.State)
+		return refuse(kv.CodeInvalid, "no such final state: %q", c.State)
 	case state == kv.OperationCancelled && !op.Cancellable:
-		return s, refuse(kv.CodeConflict, "operation %d (%s of %s) cannot be cancelled any more", op.Id, op.Kind, op.Target)
+		return refuse(kv.CodeConflict, "operation %d (%s of %s) cannot be cancelled any more", op.Id, op.Kind, op.Target)
 	case len(c.Error) > EventDetailMax:
-		return s, refuse(kv.CodeTooLarge, "a reason has at most %d bytes", EventDetailMax)
+		return refuse(kv.CodeTooLarge, "a reason has at most %d bytes", EventDetailMax)
 	}
-	next := *s
 	if r := s.Recovery(kv.ShardID(op.Shard)); r != nil && r.Operation == op.Id {
-		next.changes.recoveries = without(s.changes.recoveries, r.Shard, (*metapb.Recovery).GetShard)
+		s.changes.recoveries = without(s.changes.recoveries, r.Shard, (*metapb.Recovery).GetShard)
 	}
 	if state == kv.OperationCancelled {
-		if err := next.undo(op, at); err != nil {
-			return s, &metapb.Result{Error: kv.ToWire(err)}
+		if err := s.undo(op, at); err != nil {
+			return &metapb.Result{Error: kv.ToWire(err)}
 		}
 	}
 	if kv.OperationKind(op.Kind) != kv.OperationMerge || state != kv.OperationCancelled {
-		next.end(at, op.Id, state, c.Error)
+		s.end(at, op.Id, state, c.Error)
 	}
-	return &next, &metapb.Result{Operation: next.Operation(op.Id)}
+	return &metapb.Result{Operation: s.Operation(op.Id)}
 }
 
-// undo reverts what a cancelled operation began. The receiver is not shared yet.
-func (s *State) undo(op *metapb.Operation, at int64) error {
+// undo reverts what a cancelled operation began.
+func (s *draft) undo(op *metapb.Operation, at int64) error {
 	switch kv.OperationKind(op.Kind) {
 	case kv.OperationRemoveNode:
 		known := s.Node(kv.NodeID(op.Node))
@@ -182,7 +180,7 @@ func (s *State) undo(op *metapb.Operation, at int64) error {
 		}
 		record := proto.CloneOf(known)
 		record.State = metapb.NodeState_NODE_ACTIVE
-		*s = *s.withNode(record)
+		s.putNode(record)
 		for _, m := range s.changes.moves {
 			if m.Reason == metapb.MoveReason_MOVE_LEAVING && m.Remove.GetNode() == op.Node {
 				s.cancel(m, at)
@@ -200,7 +198,7 @@ func (s *State) undo(op *metapb.Operation, at int64) error {
 }
 
 // undoMerge abandons a merge. The operation ends only when the right shard is unfrozen.
-func (s *State) undoMerge(op *metapb.Operation, at int64) error {
+func (s *draft) undoMerge(op *metapb.Operation, at int64) error {
 	m := s.Merge(kv.ShardID(op.Shard))
 	if m == nil || m.Operation != op.Id {
 		return nil
@@ -213,28 +211,26 @@ func (s *State) undoMerge(op *metapb.Operation, at int64) error {
 	default:
 		return kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "the merge of shards %d and %d is being given up already", m.Left, m.Right)
 	}
-	next, r := s.advanceMerge(&metapb.AdvanceMerge{Left: m.Left, Right: m.Right, From: m.Stage, To: to, Why: whyCancelled}, at)
+	r := s.advanceMerge(&metapb.AdvanceMerge{Left: m.Left, Right: m.Right, From: m.Stage, To: to, Why: whyCancelled}, at)
 	if r.Error != nil {
 		return kv.FromWire(r.Error)
 	}
-	*s = *next
 	return nil
 }
 
-func (s *State) appendEvents(c *metapb.AppendEvents) (*State, *metapb.Result) {
+func (s *draft) appendEvents(c *metapb.AppendEvents) *metapb.Result {
 	if len(c.GetEvents()) == 0 || len(c.Events) > EventsPerCommand {
-		return s, refuse(kv.CodeInvalid, "want 1 to %d events at a time", EventsPerCommand)
+		return refuse(kv.CodeInvalid, "want 1 to %d events at a time", EventsPerCommand)
 	}
 	for _, e := range c.Events {
 		if e.GetKind() == "" || len(e.Kind) > nameBytesMax || len(e.Detail) > EventDetailMax {
-			return s, refuse(kv.CodeInvalid, "an event has a kind and at most %d bytes of detail", EventDetailMax)
+			return refuse(kv.CodeInvalid, "an event has a kind and at most %d bytes of detail", EventDetailMax)
 		}
 	}
-	next := *s
 	for _, e := range c.Events {
-		next.event(e.TimeMs, e.Kind, e.Node, e.Shard, e.Detail)
+		s.event(e.TimeMs, e.Kind, e.Node, e.Shard, e.Detail)
 	}
-	return &next, &metapb.Result{}
+	return &metapb.Result{}
 }
 
 // configChanges describes the differences between two settings.

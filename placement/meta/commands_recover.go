@@ -22,46 +22,46 @@ func RecoverCluster(cluster string, node kv.NodeID, shards []*metapb.DescriptorR
 // recoverCluster turns a cluster that has lost its majority for good into a new one with a
 // single node. The other nodes count as removed, so none can come back with its old data.
 // Settings and tokens stay, and no id is used again. Repeating the command changes nothing.
-func (s *State) recoverCluster(c *metapb.RecoverCluster, at int64) (*State, *metapb.Result) {
+func (s *draft) recoverCluster(c *metapb.RecoverCluster, at int64) *metapb.Result {
 	self := s.Node(kv.NodeID(c.GetNode()))
 	switch {
 	case s.clusterID == "" || c.GetClusterId() == "" || len(c.ClusterId) > nameBytesMax:
-		return s, refuse(kv.CodeInvalid, "a recovery needs a cluster and a new cluster id")
+		return refuse(kv.CodeInvalid, "a recovery needs a cluster and a new cluster id")
 	case s.clusterID == c.ClusterId:
-		return s, &metapb.Result{Node: self}
+		return s.noChange(&metapb.Result{Node: self})
 	case self == nil || self.State == metapb.NodeState_NODE_REMOVED:
-		return s, refuse(kv.CodeConflict, "node %s is not in cluster %s", kv.NodeID(c.Node), s.clusterID)
+		return refuse(kv.CodeConflict, "node %s is not in cluster %s", kv.NodeID(c.Node), s.clusterID)
 	}
-	next := *s
-	next.clusterID = c.ClusterId
-	next.settings = proto.CloneOf(s.settings)
-	next.settings.ExpectedNodes = 1
-	next.nodes = make([]*metapb.Node, len(s.nodes))
+	oldID := s.clusterID
+	s.clusterID = c.ClusterId
+	s.settings = proto.CloneOf(s.settings)
+	s.settings.ExpectedNodes = 1
+	s.nodes = slices.Clone(s.nodes)
 	for i, n := range s.nodes {
 		n = proto.CloneOf(n)
 		n.State = metapb.NodeState_NODE_REMOVED
 		if n.Id == c.Node {
 			n.State = metapb.NodeState_NODE_ACTIVE
 		}
-		next.nodes[i] = n
+		s.nodes[i] = n
 	}
-	next.takeRecovered(c.Shards, at)
-	next.changes = changes{retired: slices.DeleteFunc(slices.Clone(s.changes.retired), func(r *metapb.Retired) bool {
-		return next.Shard(kv.ShardID(r.Shard)) != nil
+	s.takeRecovered(c.Shards, at)
+	s.changes = changes{retired: slices.DeleteFunc(slices.Clone(s.changes.retired), func(r *metapb.Retired) bool {
+		return s.Shard(kv.ShardID(r.Shard)) != nil
 	})}
 	for _, op := range s.history.operations {
-		next.end(at, op.Id, kv.OperationFailed, "the cluster was recovered from one node")
+		s.end(at, op.Id, kv.OperationFailed, "the cluster was recovered from one node")
 	}
-	next.event(at, EventRecovered, c.Node, 0, fmt.Sprintf("cluster %s was recovered from node %s alone as %s", s.clusterID, self.Name, c.ClusterId))
-	if err := next.checkRecovered(); err != nil {
-		return s, refuse(kv.CodeInvalid, "the recovered shards do not fit together: %v", err)
+	s.event(at, EventRecovered, c.Node, 0, fmt.Sprintf("cluster %s was recovered from node %s alone as %s", oldID, self.Name, c.ClusterId))
+	if err := s.checkRecovered(); err != nil {
+		return refuse(kv.CodeInvalid, "the recovered shards do not fit together: %v", err)
 	}
-	return &next, &metapb.Result{Node: next.Node(kv.NodeID(c.Node))}
+	return &metapb.Result{Node: s.Node(kv.NodeID(c.Node))}
 }
 
-// takeRecovered replaces the shards and the map. The receiver is not shared yet.
-func (s *State) takeRecovered(reports []*metapb.DescriptorReport, at int64) {
-	old := *s
+// takeRecovered replaces the shards and the map.
+func (s *draft) takeRecovered(reports []*metapb.DescriptorReport, at int64) {
+	old := s.State
 	s.shards, s.segments = nil, nil
 	for _, r := range reports {
 		d := proto.CloneOf(r.GetShard())
@@ -75,7 +75,7 @@ func (s *State) takeRecovered(reports []*metapb.DescriptorReport, at int64) {
 }
 
 // checkRecovered returns an error unless each shard ends where the next one begins.
-func (s *State) checkRecovered() error {
+func (s *draft) checkRecovered() error {
 	if err := s.Check(); err != nil {
 		return err
 	}
@@ -92,36 +92,34 @@ func (s *State) checkRecovered() error {
 
 // recoverShard begins to recover a shard. The successor's first report ends that (retire). Another
 // node may be named if the first one is lost, too: what it may have made counts no more.
-func (s *State) recoverShard(c *metapb.RecoverShard, at int64) (*State, *metapb.Result) {
+func (s *draft) recoverShard(c *metapb.RecoverShard, at int64) *metapb.Result {
 	shard, node := kv.ShardID(c.GetShard()), s.Node(kv.NodeID(c.GetNode()))
 	old := s.Recovery(shard)
 	switch {
 	case s.Shard(shard) == nil:
-		return s, refuse(kv.CodeNotFound, "no shard %s", shard)
+		return refuse(kv.CodeNotFound, "no shard %s", shard)
 	case node == nil || node.State == metapb.NodeState_NODE_REMOVED:
-		return s, refuse(kv.CodeNotFound, "no node %s", kv.NodeID(c.Node))
+		return refuse(kv.CodeNotFound, "no node %s", kv.NodeID(c.Node))
 	case old != nil && old.Node == c.Node && old.Empty == c.Empty:
-		return s, &metapb.Result{Operation: s.Operation(old.Operation)}
+		return s.noChange(&metapb.Result{Operation: s.Operation(old.Operation)})
 	case s.RunningOperations() >= operationsRunning:
-		return s, refuse(kv.CodeOverloaded, "too many operations are under way")
+		return refuse(kv.CodeOverloaded, "too many operations are under way")
 	}
-	next := *s
 	if old != nil {
-		next.end(at, old.Operation, kv.OperationFailed, "the shard is recovered on another node")
-		next.noteRetired(old.Successor, &kvpb.ShardDescriptor{Shard: s.nextShard})
+		s.end(at, old.Operation, kv.OperationFailed, "the shard is recovered on another node")
+		s.noteRetired(old.Successor, &kvpb.ShardDescriptor{Shard: s.nextShard})
 	}
-	op := next.begin(at, kv.OperationRecover, &metapb.Operation{Target: "shard " + shard.String(), Shard: c.Shard, Node: c.Node, Total: 1})
-	next.changes.recoveries = with(s.changes.recoveries, &metapb.Recovery{
+	op := s.begin(at, kv.OperationRecover, &metapb.Operation{Target: "shard " + shard.String(), Shard: c.Shard, Node: c.Node, Total: 1})
+	s.changes.recoveries = with(s.changes.recoveries, &metapb.Recovery{
 		Shard: c.Shard, Successor: s.nextShard, Node: c.Node, Empty: c.Empty, Operation: op.Id,
 	}, (*metapb.Recovery).GetShard)
-	next.nextShard++
-	next.event(at, EventRecovery, c.Node, c.Shard, fmt.Sprintf("shard %s has lost its majority for good: node %s continues it", shard, node.Name))
-	return &next, &metapb.Result{Operation: op}
+	s.nextShard++
+	s.event(at, EventRecovery, c.Node, c.Shard, fmt.Sprintf("shard %s has lost its majority for good: node %s continues it", shard, node.Name))
+	return &metapb.Result{Operation: op}
 }
 
 // recovered ends the recovery of a shard that by has replaced, and reports whether there was one.
-// The receiver is not shared yet.
-func (s *State) recovered(shard uint64, by *kvpb.ShardDescriptor, at int64) bool {
+func (s *draft) recovered(shard uint64, by *kvpb.ShardDescriptor, at int64) bool {
 	r := s.Recovery(kv.ShardID(shard))
 	if r == nil {
 		return false

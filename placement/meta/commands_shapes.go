@@ -16,53 +16,51 @@ import (
 // shards on either side.
 const stickyMs = 24 * 60 * 60 * 1000
 
-func (s *State) beginSplit(c *metapb.BeginSplit, at int64) (*State, *metapb.Result) {
+func (s *draft) beginSplit(c *metapb.BeginSplit, at int64) *metapb.Result {
 	shard := kv.ShardID(c.GetShard())
 	h := s.Shard(shard)
 	switch d := h.GetCurrent(); {
 	case h == nil:
-		return s, refuse(kv.CodeNotFound, "no shard %s", shard)
+		return refuse(kv.CodeNotFound, "no shard %s", shard)
 	case h.State != metapb.ShardState_SHARD_ACTIVE:
-		return s, refuse(kv.CodeConflict, "shard %s has not come up yet", shard)
+		return refuse(kv.CodeConflict, "shard %s has not come up yet", shard)
 	case c.Generation != 0 && c.Generation != d.Generation:
-		return s, refuse(kv.CodeConflict, "shard %s has generation %d, not %d", shard, d.Generation, c.Generation)
+		return refuse(kv.CodeConflict, "shard %s has generation %d, not %d", shard, d.Generation, c.Generation)
 	case s.IsKeyspace(d):
-		return s, refuse(kv.CodeConflict, "shard %s is a keyspace, which is never split", shard)
+		return refuse(kv.CodeConflict, "shard %s is a keyspace, which is never split", shard)
 	case len(c.Key) > kv.KeyBytesMax:
-		return s, refuse(kv.CodeKeyTooLong, "a key has at most %d bytes", kv.KeyBytesMax)
+		return refuse(kv.CodeKeyTooLong, "a key has at most %d bytes", kv.KeyBytesMax)
 	case len(c.Key) > 0 && (bytes.Equal(c.Key, d.Start) || !kv.ShardSpan(d).Contains(c.Key)):
-		return s, refuse(kv.CodeInvalid, "shard %s cannot be split at %q: it holds the keys from %q to %q", shard, c.Key, d.Start, d.End)
+		return refuse(kv.CodeInvalid, "shard %s cannot be split at %q: it holds the keys from %q to %q", shard, c.Key, d.Start, d.End)
 	case s.changing(shard) != "":
-		return s, refuse(kv.CodeConflict, "shard %s: %s", shard, s.changing(shard))
+		return refuse(kv.CodeConflict, "shard %s: %s", shard, s.changing(shard))
 	case len(s.changes.splits) >= splitsMax || c.Ordered && s.RunningOperations() >= operationsRunning:
-		return s, refuse(kv.CodeOverloaded, "too many splits or operations are under way")
+		return refuse(kv.CodeOverloaded, "too many splits or operations are under way")
 	}
-	next := *s
 	p := &metapb.Split{Shard: c.Shard, Child: s.nextShard, Generation: h.Current.Generation, Key: c.Key, ByLoad: c.ByLoad, SinceMs: at}
-	next.nextShard++
+	s.nextShard++
 	var op *metapb.Operation
 	if c.Ordered {
-		op = next.begin(at, kv.OperationSplit, &metapb.Operation{Target: "shard " + shard.String(), Shard: c.Shard, Total: 1})
+		op = s.begin(at, kv.OperationSplit, &metapb.Operation{Target: "shard " + shard.String(), Shard: c.Shard, Total: 1})
 		p.Operation = op.Id
 	}
-	next.changes.splits = with(s.changes.splits, p, (*metapb.Split).GetShard)
-	return &next, &metapb.Result{Split: p, Operation: op, FirstShard: p.Child}
+	s.changes.splits = with(s.changes.splits, p, (*metapb.Split).GetShard)
+	return &metapb.Result{Split: p, Operation: op, FirstShard: p.Child}
 }
 
-func (s *State) endSplit(c *metapb.EndSplit, at int64) (*State, *metapb.Result) {
+func (s *draft) endSplit(c *metapb.EndSplit, at int64) *metapb.Result {
 	p := s.Split(kv.ShardID(c.GetShard()))
 	if p == nil || p.Child != c.Child {
-		return s, refuse(kv.CodeConflict, "that split of shard %d is over", c.GetShard())
+		return refuse(kv.CodeConflict, "that split of shard %d is over", c.GetShard())
 	}
-	next := *s
-	next.changes.splits = without(s.changes.splits, p.Shard, (*metapb.Split).GetShard)
-	next.end(at, p.Operation, kv.OperationFailed, c.Error)
-	return &next, &metapb.Result{Split: p}
+	s.changes.splits = without(s.changes.splits, p.Shard, (*metapb.Split).GetShard)
+	s.end(at, p.Operation, kv.OperationFailed, c.Error)
+	return &metapb.Result{Split: p}
 }
 
 // settleSplits ends the splits that a report of d completes. A split is complete when both halves
 // have been reported, in either order.
-func (s *State) settleSplits(d *kvpb.ShardDescriptor, at int64) {
+func (s *draft) settleSplits(d *kvpb.ShardDescriptor, at int64) {
 	for _, p := range s.changes.splits {
 		if p.Shard != d.Shard && p.Child != d.Shard {
 			continue
@@ -83,7 +81,7 @@ func (s *State) settleSplits(d *kvpb.ShardDescriptor, at int64) {
 	}
 }
 
-func (s *State) beginMerge(c *metapb.BeginMerge, at int64) (*State, *metapb.Result) {
+func (s *draft) beginMerge(c *metapb.BeginMerge, at int64) *metapb.Result {
 	left, right := s.Shard(kv.ShardID(c.GetLeft())), s.Shard(kv.ShardID(c.GetRight()))
 	changing := s.changing
 	if c.FrozenIndex != 0 && !s.firstLevel() {
@@ -91,35 +89,34 @@ func (s *State) beginMerge(c *metapb.BeginMerge, at int64) (*State, *metapb.Resu
 	}
 	switch l, r := left.GetCurrent(), right.GetCurrent(); {
 	case left == nil || right == nil:
-		return s, refuse(kv.CodeNotFound, "no shard %d or no shard %d", c.GetLeft(), c.GetRight())
+		return refuse(kv.CodeNotFound, "no shard %d or no shard %d", c.GetLeft(), c.GetRight())
 	case left.State != metapb.ShardState_SHARD_ACTIVE || right.State != metapb.ShardState_SHARD_ACTIVE:
-		return s, refuse(kv.CodeConflict, "shards %d and %d have not both come up yet", c.Left, c.Right)
+		return refuse(kv.CodeConflict, "shards %d and %d have not both come up yet", c.Left, c.Right)
 	case len(l.End) == 0 || !bytes.Equal(l.End, r.Start):
-		return s, refuse(kv.CodeConflict, "shard %d does not begin where shard %d ends", c.Right, c.Left)
+		return refuse(kv.CodeConflict, "shard %d does not begin where shard %d ends", c.Right, c.Left)
 	case c.FrozenIndex == 0 && s.IsRuleEnd(r.Start):
-		return s, refuse(kv.CodeConflict, "shards %d and %d stay apart: the prefix of a rule or a keyspace begins or ends between them", c.Left, c.Right)
+		return refuse(kv.CodeConflict, "shards %d and %d stay apart: the prefix of a rule or a keyspace begins or ends between them", c.Left, c.Right)
 	case changing(kv.ShardID(c.Left)) != "":
-		return s, refuse(kv.CodeConflict, "shard %d: %s", c.Left, changing(kv.ShardID(c.Left)))
+		return refuse(kv.CodeConflict, "shard %d: %s", c.Left, changing(kv.ShardID(c.Left)))
 	case changing(kv.ShardID(c.Right)) != "":
-		return s, refuse(kv.CodeConflict, "shard %d: %s", c.Right, changing(kv.ShardID(c.Right)))
+		return refuse(kv.CodeConflict, "shard %d: %s", c.Right, changing(kv.ShardID(c.Right)))
 	case len(s.changes.merges) >= mergesMax || c.Ordered && s.RunningOperations() >= operationsRunning:
-		return s, refuse(kv.CodeOverloaded, "too many merges or operations are under way")
+		return refuse(kv.CodeOverloaded, "too many merges or operations are under way")
 	}
 	m := &metapb.Merge{Left: c.Left, Right: c.Right, Stage: metapb.MergeStage_MERGE_ALIGNING, SinceMs: at, StageSinceMs: at}
 	if c.FrozenIndex != 0 {
 		m.Stage, m.FrozenIndex, m.Why = metapb.MergeStage_MERGE_REFUSING, c.FrozenIndex, "it was frozen for an unknown merge"
 	}
 	m.LeftGeneration, m.RightGeneration = left.Current.Generation, right.Current.Generation
-	next := *s
 	var op *metapb.Operation
 	if c.Ordered {
-		op = next.begin(at, kv.OperationMerge, &metapb.Operation{
+		op = s.begin(at, kv.OperationMerge, &metapb.Operation{
 			Target: fmt.Sprintf("shards %d and %d", c.Left, c.Right), Shard: c.Left, Total: 1, Cancellable: true,
 		})
 		m.Operation = op.Id
 	}
-	next.changes.merges = with(s.changes.merges, m, (*metapb.Merge).GetLeft)
-	return &next, &metapb.Result{Operation: op}
+	s.changes.merges = with(s.changes.merges, m, (*metapb.Merge).GetLeft)
+	return &metapb.Result{Operation: op}
 }
 
 // Aligned reports whether both shards have voters on the same nodes and no other
@@ -137,10 +134,10 @@ func Aligned(a, b *kvpb.ShardDescriptor) bool {
 }
 
 // advanceMerge moves a merge to its next stage, or abandons it.
-func (s *State) advanceMerge(c *metapb.AdvanceMerge, at int64) (*State, *metapb.Result) {
+func (s *draft) advanceMerge(c *metapb.AdvanceMerge, at int64) *metapb.Result {
 	m := found(s.changes.merges, c.GetLeft(), (*metapb.Merge).GetLeft)
 	if m == nil || m.Right != c.Right || m.Stage != c.From {
-		return s, refuse(kv.CodeConflict, "the merge of shards %d and %d is not at that stage", c.GetLeft(), c.GetRight())
+		return refuse(kv.CodeConflict, "the merge of shards %d and %d is not at that stage", c.GetLeft(), c.GetRight())
 	}
 	const (
 		aligning, freezing = metapb.MergeStage_MERGE_ALIGNING, metapb.MergeStage_MERGE_FREEZING
@@ -152,17 +149,16 @@ func (s *State) advanceMerge(c *metapb.AdvanceMerge, at int64) (*State, *metapb.
 	switch (change{c.From, c.To}) {
 	case change{aligning, freezing}:
 		if !Aligned(left, right) || s.Move(kv.ShardID(m.Right)) != nil {
-			return s, refuse(kv.CodeConflict, "shards %d and %d have their replicas on different nodes", m.Left, m.Right)
+			return refuse(kv.CodeConflict, "shards %d and %d have their replicas on different nodes", m.Left, m.Right)
 		}
 	case change{freezing, frozen}:
 		if c.FrozenIndex == 0 {
-			return s, refuse(kv.CodeInvalid, "frozen at no index")
+			return refuse(kv.CodeInvalid, "frozen at no index")
 		}
 	case change{aligning, ended}, change{freezing, refusing}, change{frozen, refusing}, change{refusing, unfreezing}, change{unfreezing, ended}:
 	default:
-		return s, refuse(kv.CodeInvalid, "a merge does not go from %s to %s", c.From, c.To)
+		return refuse(kv.CodeInvalid, "a merge does not go from %s to %s", c.From, c.To)
 	}
-	next := *s
 	m = proto.CloneOf(m)
 	m.Stage, m.StageSinceMs = c.To, at
 	if m.Why == "" && (c.To == refusing || c.To == ended) {
@@ -172,17 +168,17 @@ func (s *State) advanceMerge(c *metapb.AdvanceMerge, at int64) (*State, *metapb.
 		m.FrozenIndex = c.FrozenIndex
 	}
 	if c.To != ended {
-		next.changes.merges = with(s.changes.merges, m, (*metapb.Merge).GetLeft)
-		return &next, &metapb.Result{}
+		s.changes.merges = with(s.changes.merges, m, (*metapb.Merge).GetLeft)
+		return &metapb.Result{}
 	}
-	next.changes.merges = without(s.changes.merges, m.Left, (*metapb.Merge).GetLeft)
-	next.event(at, EventMergeRefused, 0, m.Left, fmt.Sprintf("shards %d and %d stay apart: %s", m.Left, m.Right, m.Why))
+	s.changes.merges = without(s.changes.merges, m.Left, (*metapb.Merge).GetLeft)
+	s.event(at, EventMergeRefused, 0, m.Left, fmt.Sprintf("shards %d and %d stay apart: %s", m.Left, m.Right, m.Why))
 	state := kv.OperationFailed
 	if m.Why == whyCancelled {
 		state = kv.OperationCancelled
 	}
-	next.end(at, m.Operation, state, m.Why)
-	return &next, &metapb.Result{}
+	s.end(at, m.Operation, state, m.Why)
+	return &metapb.Result{}
 }
 
 // whyCancelled is the reason for abandoning a merge whose operation was cancelled.
@@ -190,7 +186,7 @@ const whyCancelled = "cancelled"
 
 // settleMerge updates the generations that a merge expects while its shards are only being aligned.
 // A merge ends in retire.
-func (s *State) settleMerge(d *kvpb.ShardDescriptor, at int64) {
+func (s *draft) settleMerge(d *kvpb.ShardDescriptor, at int64) {
 	m := s.Merge(kv.ShardID(d.Shard))
 	if m == nil || m.Stage != metapb.MergeStage_MERGE_ALIGNING {
 		return
@@ -204,8 +200,8 @@ func (s *State) settleMerge(d *kvpb.ShardDescriptor, at int64) {
 }
 
 // retire forgets a shard that by has absorbed or recovered, together with the changes under way for
-// it, and records that it is gone. The receiver is not shared yet.
-func (s *State) retire(shard uint64, by *kvpb.ShardDescriptor, at int64) {
+// it, and records that it is gone.
+func (s *draft) retire(shard uint64, by *kvpb.ShardDescriptor, at int64) {
 	if m := s.Move(kv.ShardID(shard)); m != nil {
 		s.end(at, m.Operation, kv.OperationFailed, "the shard was merged away")
 	}
@@ -231,7 +227,7 @@ func (s *State) retire(shard uint64, by *kvpb.ShardDescriptor, at int64) {
 	}
 }
 
-func (s *State) noteRetired(shard uint64, by *kvpb.ShardDescriptor) {
+func (s *draft) noteRetired(shard uint64, by *kvpb.ShardDescriptor) {
 	retired := with(s.changes.retired, &metapb.Retired{Shard: shard, Into: by.Shard, Generation: by.Generation}, (*metapb.Retired).GetShard)
 	s.changes.retired = retired[max(0, len(retired)-retiredKept):]
 }

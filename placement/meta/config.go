@@ -96,21 +96,21 @@ func foundConfig(set *metapb.Settings) (*metapb.ClusterConfig, error) {
 }
 
 // setConfig replaces the settings, if c was made from the newest ones.
-func (s *State) setConfig(c *metapb.ClusterConfig, at int64) (*State, *metapb.Result) {
+func (s *draft) setConfig(c *metapb.ClusterConfig, at int64) *metapb.Result {
 	switch {
 	case s.clusterID == "":
-		return s, refuse(kv.CodeConflict, "the cluster is not founded yet")
+		return refuse(kv.CodeConflict, "the cluster is not founded yet")
 	case c.GetRevision() != s.config.GetRevision():
 		r := refuse(kv.CodeConditionFailed, "the settings are at revision %d, not %d: they were changed in between", s.config.GetRevision(), c.GetRevision())
 		r.Error.Version = s.config.GetRevision()
-		return s, r
+		return r
 	}
 	if err := CheckConfig(ConfigFromProto(c)); err != nil {
-		return s, &metapb.Result{Error: kv.ToWire(err)}
+		return &metapb.Result{Error: kv.ToWire(err)}
 	}
-	next := *s
-	next.config = proto.CloneOf(c)
-	next.config.Revision++
-	next.event(at, EventConfig, 0, 0, configChanges(s.Config(), next.Config()))
-	return &next, &metapb.Result{Config: next.config}
+	old := s.Config()
+	s.config = proto.CloneOf(c)
+	s.config.Revision++
+	s.event(at, EventConfig, 0, 0, configChanges(old, s.Config()))
+	return &metapb.Result{Config: s.config}
 }

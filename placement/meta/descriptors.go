@@ -12,25 +12,26 @@ import (
 )
 
 // reportDescriptors applies the reports that are news, one by one (P2).
-func (s *State) reportDescriptors(c *metapb.ReportDescriptors, at int64) (*State, *metapb.Result) {
+func (s *draft) reportDescriptors(c *metapb.ReportDescriptors, at int64) *metapb.Result {
 	if len(c.GetReports()) > descriptorReportsMax {
-		return s, refuse(kv.CodeTooLarge, "at most %d descriptors at a time", descriptorReportsMax)
+		return refuse(kv.CodeTooLarge, "at most %d descriptors at a time", descriptorReportsMax)
 	}
-	next, accepted := s, uint32(0)
+	accepted := uint32(0)
 	for _, r := range c.GetReports() {
-		kind := next.effectOf(r)
+		kind := s.effectOf(r)
 		if kind == newsNone {
 			continue
 		}
 		if accepted == 0 {
-			fresh := *s
-			fresh.shards = slices.Clone(s.shards)
-			next = &fresh
+			s.shards = slices.Clone(s.shards)
 		}
-		next.takeDescriptor(r, kind, at)
+		s.takeDescriptor(r, kind, at)
 		accepted++
 	}
-	return next, &metapb.Result{Accepted: accepted}
+	if accepted == 0 {
+		return s.noChange(&metapb.Result{})
+	}
+	return &metapb.Result{Accepted: accepted}
 }
 
 // reportEffect is what a report would change.
@@ -87,9 +88,8 @@ func reportable(d *kvpb.ShardDescriptor) bool {
 	return voters > 0
 }
 
-// takeDescriptor applies a report that was judged to be news. The receiver is not shared yet and
-// owns its slice of shards.
-func (s *State) takeDescriptor(r *metapb.DescriptorReport, kind reportEffect, at int64) {
+// takeDescriptor applies a report that was judged to be news. The caller has cloned s.shards.
+func (s *draft) takeDescriptor(r *metapb.DescriptorReport, kind reportEffect, at int64) {
 	record := &metapb.Shard{
 		Current:     proto.CloneOf(r.Shard),
 		ConfigIndex: r.ConfigIndex,
@@ -122,7 +122,7 @@ func (s *State) takeDescriptor(r *metapb.DescriptorReport, kind reportEffect, at
 
 // dropUnmapped forgets the displaced shards that own no keys any more, because by has absorbed
 // them. Their ids stay used (P3).
-func (s *State) dropUnmapped(displaced segments, by *kvpb.ShardDescriptor, at int64) {
+func (s *draft) dropUnmapped(displaced segments, by *kvpb.ShardDescriptor, at int64) {
 	for _, old := range displaced {
 		mapped := slices.ContainsFunc(s.segments, func(e segment) bool { return e.shard == old.shard })
 		if i, found := s.shardIndex(uint64(old.shard)); found && !mapped {

@@ -37,9 +37,9 @@ func (s *State) IsKeyspace(d *kvpb.ShardDescriptor) bool {
 }
 
 // setKeyspace records what a keyspace is to be, and begins an operation that makes its shard so.
-func (s *State) setKeyspace(c *metapb.SetKeyspace, at int64) (*State, *metapb.Result) {
+func (s *draft) setKeyspace(c *metapb.SetKeyspace, at int64) *metapb.Result {
 	if c.GetWanted() == nil {
-		return s, refuse(kv.CodeInvalid, "a keyspace without a name")
+		return refuse(kv.CodeInvalid, "a keyspace without a name")
 	}
 	old := s.Rule(c.Wanted.Name)
 	was := old.GetKeyspace()
@@ -53,16 +53,16 @@ func (s *State) setKeyspace(c *metapb.SetKeyspace, at int64) (*State, *metapb.Re
 		r.Prefix = old.GetPrefix()
 	}
 	if err := s.checkKeyspace(old, r); err != nil {
-		return s, &metapb.Result{Error: kv.ToWire(err)}
+		return &metapb.Result{Error: kv.ToWire(err)}
 	}
 	if proto.Equal(old, r) {
-		return s, &metapb.Result{Operation: s.Operation(part.Operation)}
+		return s.noChange(&metapb.Result{Operation: s.Operation(part.Operation)})
 	}
 	return s.beginKeyspace(r, at)
 }
 
 // checkKeyspace returns an error unless r may replace old, which may be nil.
-func (s *State) checkKeyspace(old, r *metapb.Rule) error {
+func (s *draft) checkKeyspace(old, r *metapb.Rule) error {
 	no := func(code kv.Code, format string, args ...any) error {
 		return kv.Errorf(code, kv.OutcomeNotApplied, format, args...)
 	}
@@ -109,27 +109,27 @@ func (s *State) AllowQuota(bytes int64) error {
 
 // beginKeyspace stores a record that is not shared yet. An operation that is still running continues
 // with it.
-func (s *State) beginKeyspace(r *metapb.Rule, at int64) (*State, *metapb.Result) {
-	next := *s
+func (s *draft) beginKeyspace(r *metapb.Rule, at int64) *metapb.Result {
 	op := s.Operation(r.Keyspace.Operation)
 	if op == nil {
 		if s.RunningOperations() >= operationsRunning {
-			return s, refuse(kv.CodeOverloaded, "too many operations are under way")
+			return refuse(kv.CodeOverloaded, "too many operations are under way")
 		}
-		op = next.begin(at, kv.OperationKeyspace, &metapb.Operation{Target: RuleText(r), Total: 1})
+		op = s.begin(at, kv.OperationKeyspace, &metapb.Operation{Target: RuleText(r), Total: 1})
 		r.Keyspace.Operation = op.Id
 	}
-	return next.withRule(r), &metapb.Result{Operation: op}
+	s.putRule(r)
+	return &metapb.Result{Operation: op}
 }
 
 // dropKeyspace begins to delete a keyspace with all its keys.
-func (s *State) dropKeyspace(c *metapb.DropKeyspace, at int64) (*State, *metapb.Result) {
+func (s *draft) dropKeyspace(c *metapb.DropKeyspace, at int64) *metapb.Result {
 	r := proto.CloneOf(s.Rule(c.GetName()))
 	switch {
 	case r.GetKeyspace() == nil:
-		return s, refuse(kv.CodeNotFound, "no keyspace %.80q", c.GetName())
+		return refuse(kv.CodeNotFound, "no keyspace %.80q", c.GetName())
 	case !r.Keyspace.Created: // an order to its shard may be on the way
-		return s, refuse(kv.CodeConflict, "keyspace %s is still being created", r.Name)
+		return refuse(kv.CodeConflict, "keyspace %s is still being created", r.Name)
 	}
 	r.Keyspace.Wanted.Stage = kvpb.KeyspaceStage_STAGE_DROPPING
 	return s.beginKeyspace(r, at)
@@ -137,25 +137,26 @@ func (s *State) dropKeyspace(c *metapb.DropKeyspace, at int64) (*State, *metapb.
 
 // settleKeyspace ends the operation of a keyspace: its shard is as wanted, or has refused to become
 // one.
-func (s *State) settleKeyspace(c *metapb.SettleKeyspace, at int64) (*State, *metapb.Result) {
+func (s *draft) settleKeyspace(c *metapb.SettleKeyspace, at int64) *metapb.Result {
 	r := proto.CloneOf(s.Rule(c.GetWanted().GetName()))
 	part := r.GetKeyspace()
 	if part == nil || part.Operation != c.Operation || !proto.Equal(part.Wanted, c.Wanted) || c.Error != "" && part.Created {
-		return s, refuse(kv.CodeConflict, "the keyspace has changed meanwhile")
+		return refuse(kv.CodeConflict, "the keyspace has changed meanwhile")
 	}
-	next := *s
 	switch {
 	case c.Error != "":
 		r.Keyspace = nil
-		next.end(at, c.Operation, kv.OperationFailed, c.Error)
-		return next.withRule(r), &metapb.Result{}
+		s.end(at, c.Operation, kv.OperationFailed, c.Error)
+		s.putRule(r)
+		return &metapb.Result{}
 	case part.Wanted.Stage == kvpb.KeyspaceStage_STAGE_DROPPING:
-		r.Keyspace, next.keyspaceDropped = nil, true
-		next.event(at, EventKeyspaceDropped, 0, 0, fmt.Sprintf("keyspace %s was dropped", r.Name))
+		r.Keyspace, s.keyspaceDropped = nil, true
+		s.event(at, EventKeyspaceDropped, 0, 0, fmt.Sprintf("keyspace %s was dropped", r.Name))
 	default:
 		part.Created, part.Operation = true, 0
-		next.event(at, EventKeyspaceSet, 0, 0, fmt.Sprintf("keyspace %s is %s", r.Name, kv.StageName(part.Wanted.Stage)))
+		s.event(at, EventKeyspaceSet, 0, 0, fmt.Sprintf("keyspace %s is %s", r.Name, kv.StageName(part.Wanted.Stage)))
 	}
-	next.end(at, c.Operation, kv.OperationDone, "")
-	return next.withRule(r), &metapb.Result{}
+	s.end(at, c.Operation, kv.OperationDone, "")
+	s.putRule(r)
+	return &metapb.Result{}
 }

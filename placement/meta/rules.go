@@ -108,7 +108,7 @@ func (s *State) RuleEndsIn(start, end []byte) (middle []byte, count int) {
 }
 
 // checkRule returns an error unless r may be stored beside the other records.
-func (s *State) checkRule(r *metapb.Rule) error {
+func (s *draft) checkRule(r *metapb.Rule) error {
 	conflict := func(format string, args ...any) error {
 		return kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, format, args...)
 	}
@@ -156,17 +156,15 @@ func RuleText(r *metapb.Rule) string {
 	return "rule " + r.Name
 }
 
-// withRule returns a copy in which r replaces the record with its name, or is added. A record with
+// putRule replaces the record that has the name of r, or adds r. A record with
 // neither part is removed.
-func (s *State) withRule(r *metapb.Rule) *State {
+func (s *draft) putRule(r *metapb.Rule) {
 	list := slices.DeleteFunc(slices.Clone(s.rules.list), func(other *metapb.Rule) bool { return other.Name == r.Name })
 	if r.Placement != nil || r.Keyspace != nil {
 		i, _ := slices.BinarySearchFunc(list, r.Prefix, func(e *metapb.Rule, p []byte) int { return bytes.Compare(e.Prefix, p) })
 		list = slices.Insert(list, i, r)
 	}
-	next := *s
-	next.rules = newRuleSet(list)
-	return &next
+	s.rules = newRuleSet(list)
 }
 
 // checkRules returns an error unless the records could have come from commands.
@@ -186,28 +184,28 @@ func (s *State) checkRules() error {
 }
 
 // setRule sets the prefix and the placement of a record, and keeps its keyspace.
-func (s *State) setRule(c *metapb.SetRule, at int64) (*State, *metapb.Result) {
+func (s *draft) setRule(c *metapb.SetRule, at int64) *metapb.Result {
 	if c.GetPlacement() == nil {
-		return s, refuse(kv.CodeInvalid, "a rule without a placement")
+		return refuse(kv.CodeInvalid, "a rule without a placement")
 	}
 	old := s.Rule(c.Name)
 	r := &metapb.Rule{Name: c.Name, Prefix: c.Prefix, Placement: c.Placement, Keyspace: old.GetKeyspace()}
 	if proto.Equal(old, r) {
-		return s, &metapb.Result{}
+		return s.noChange(&metapb.Result{})
 	}
 	if err := s.checkRule(r); err != nil {
-		return s, &metapb.Result{Error: kv.ToWire(err)}
+		return &metapb.Result{Error: kv.ToWire(err)}
 	}
 	if why := s.whyUnsatisfiable(r.Placement); why != "" {
-		return s, refuse(kv.CodeConflict, "rule %s cannot be met: %s", r.Name, why)
+		return refuse(kv.CodeConflict, "rule %s cannot be met: %s", r.Name, why)
 	}
-	next := s.withRule(r)
-	next.event(at, EventRuleSet, 0, 0, fmt.Sprintf("rule %s was set", r.Name))
-	return next, &metapb.Result{}
+	s.putRule(r)
+	s.event(at, EventRuleSet, 0, 0, fmt.Sprintf("rule %s was set", r.Name))
+	return &metapb.Result{}
 }
 
 // whyUnsatisfiable returns why the nodes that are to stay cannot meet a placement, "" if they can.
-func (s *State) whyUnsatisfiable(p *metapb.PlacementPart) string {
+func (s *draft) whyUnsatisfiable(p *metapb.PlacementPart) string {
 	zones, nodes := map[string]bool{}, 0
 	for _, n := range s.nodes {
 		if n.State == metapb.NodeState_NODE_REMOVED || n.State == metapb.NodeState_NODE_REMOVING {
@@ -253,14 +251,14 @@ func (s *State) Copies(p *metapb.PlacementPart) int {
 }
 
 // deleteRule takes the placement from a record, and keeps its keyspace.
-func (s *State) deleteRule(c *metapb.DeleteRule, at int64) (*State, *metapb.Result) {
+func (s *draft) deleteRule(c *metapb.DeleteRule, at int64) *metapb.Result {
 	old := s.Rule(c.GetName())
 	if old.GetPlacement() == nil {
-		return s, refuse(kv.CodeNotFound, "no rule %.80q", c.GetName())
+		return refuse(kv.CodeNotFound, "no rule %.80q", c.GetName())
 	}
-	next := s.withRule(&metapb.Rule{Name: old.Name, Prefix: old.Prefix, Keyspace: old.Keyspace})
-	next.event(at, EventRuleDeleted, 0, 0, fmt.Sprintf("rule %s was deleted", old.Name))
-	return next, &metapb.Result{}
+	s.putRule(&metapb.Rule{Name: old.Name, Prefix: old.Prefix, Keyspace: old.Keyspace})
+	s.event(at, EventRuleDeleted, 0, 0, fmt.Sprintf("rule %s was deleted", old.Name))
+	return &metapb.Result{}
 }
 
 // RuleFromProto returns the name, the prefix and the placement of a record. It shares their memory.

@@ -16,7 +16,7 @@ func (s *State) CopiesOf(d *kvpb.ShardDescriptor) int {
 
 // checkMoveByRule refuses a copy outside the zones of the shard's rule, and a move by hand that takes
 // the last copy from its leader zones, because the planner would undo it.
-func (s *State) checkMoveByRule(d *kvpb.ShardDescriptor, c *metapb.BeginMove) error {
+func (s *draft) checkMoveByRule(d *kvpb.ShardDescriptor, c *metapb.BeginMove) error {
 	rule := s.PlacementAt(d.Start)
 	if rule == nil || c.Add == 0 {
 		return nil
@@ -36,7 +36,7 @@ func (s *State) checkMoveByRule(d *kvpb.ShardDescriptor, c *metapb.BeginMove) er
 }
 
 // checkRemovalByRules refuses to remove a node whose voters would have nowhere to go.
-func (s *State) checkRemovalByRules(node uint64) error {
+func (s *draft) checkRemovalByRules(node uint64) error {
 	checked := map[*metapb.Rule]bool{nil: true}
 	for _, h := range s.shards {
 		rule := s.PlacementAt(h.Current.Start)

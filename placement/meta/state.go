@@ -55,7 +55,7 @@ func (s *State) Level() kv.Level { return kv.Level(s.EntryFormat()) }
 
 // firstLevel reports whether commands are applied as the release of kv.Level1 applied them. Nodes
 // replay its log from different snapshots, and must arrive at the same state.
-func (s *State) firstLevel() bool { return s.Level() == kv.Level1 }
+func (s *draft) firstLevel() bool { return s.Level() == kv.Level1 }
 
 // FoundedAtLevel1 reports whether the release of kv.Level1 founded the cluster. Its settings had no
 // history.
@@ -140,17 +140,15 @@ func (s *State) shardIndex(id uint64) (int, bool) {
 	})
 }
 
-// withNode returns a copy in which n replaces the node with its id, or is added.
-func (s *State) withNode(n *metapb.Node) *State {
-	next := *s
+// putNode replaces the node that has the id of n, or adds n.
+func (s *draft) putNode(n *metapb.Node) {
 	i, found := s.nodeIndex(n.Id)
-	next.nodes = slices.Clone(s.nodes)
+	s.nodes = slices.Clone(s.nodes)
 	if found {
-		next.nodes[i] = n
+		s.nodes[i] = n
 	} else {
-		next.nodes = slices.Insert(next.nodes, i, n)
+		s.nodes = slices.Insert(s.nodes, i, n)
 	}
-	return &next
 }
 
 // toProto returns the state as it is stored in a snapshot.

@@ -54,13 +54,13 @@ func (t *TokenSet) without(expired int64) []*metapb.Token {
 
 // createToken adds a token. It removes tokens that expired long ago or, if there is no room,
 // all expired ones.
-func (s *State) createToken(c *metapb.CreateToken, at int64) (*State, *metapb.Result) {
+func (s *draft) createToken(c *metapb.CreateToken, at int64) *metapb.Result {
 	order := orderFromProto(c)
 	if err := order.Validate(); err != nil {
-		return s, refuse(kv.CodeInvalid, "not a token: %v", err)
+		return refuse(kv.CodeInvalid, "not a token: %v", err)
 	}
 	if n := len(c.Token.Hash); n != len(kv.TokenHash{}) {
-		return s, refuse(kv.CodeInvalid, "not a token: a hash of %d bytes", n)
+		return refuse(kv.CodeInvalid, "not a token: a hash of %d bytes", n)
 	}
 	i, found := s.tokens.index(order.ID)
 	kept := s.tokens.without(at - expiredKept)
@@ -69,41 +69,39 @@ func (s *State) createToken(c *metapb.CreateToken, at int64) (*State, *metapb.Re
 	}
 	switch {
 	case s.clusterID == "":
-		return s, refuse(kv.CodeConflict, "the cluster is not founded yet")
+		return refuse(kv.CodeConflict, "the cluster is not founded yet")
 	case found && slices.Equal(s.tokens.list[i].Hash, c.Token.Hash):
-		return s, &metapb.Result{Token: s.tokens.list[i]} // the same order again
+		return s.noChange(&metapb.Result{Token: s.tokens.list[i]}) // the same order again
 	case c.Bootstrap && s.tokens.bootstrapped:
-		return s, refuse(kv.CodeConflict, "the first token was made already")
+		return refuse(kv.CodeConflict, "the first token was made already")
 	case found:
-		return s, refuse(kv.CodeConflict, "there is a token %s already", order.ID)
+		return refuse(kv.CodeConflict, "there is a token %s already", order.ID)
 	case len(kept) >= kv.TokensMax:
-		return s, refuse(kv.CodeConflict, "there are %d tokens, which is the limit: revoke some", len(kept))
+		return refuse(kv.CodeConflict, "there are %d tokens, which is the limit: revoke some", len(kept))
 	}
 	t := tokenToProto(kv.Token{ID: order.ID, Hash: order.Hash, Name: order.Name, Grants: order.Grants, CreatedMs: at, Rate: order.Rate, Root: c.Bootstrap})
 	if order.TTLMs > 0 {
 		t.ExpiresMs = at + order.TTLMs
 	}
 	i, _ = (&TokenSet{list: kept}).index(t.Id)
-	next := *s
-	next.tokens = &TokenSet{list: slices.Insert(kept, i, t), bootstrapped: s.tokens.bootstrapped || c.Bootstrap}
-	return &next, &metapb.Result{Token: t}
+	s.tokens = &TokenSet{list: slices.Insert(kept, i, t), bootstrapped: s.tokens.bootstrapped || c.Bootstrap}
+	return &metapb.Result{Token: t}
 }
 
 // revokeToken removes a token, but not the last one that may create others.
-func (s *State) revokeToken(c *metapb.RevokeToken, at int64) (*State, *metapb.Result) {
+func (s *draft) revokeToken(c *metapb.RevokeToken, at int64) *metapb.Result {
 	i, found := s.tokens.index(c.GetId())
 	if !found {
-		return s, &metapb.Result{}
+		return s.noChange(&metapb.Result{})
 	}
 	gone := s.tokens.list[i]
 	rest := slices.Delete(slices.Clone(s.tokens.list), i, i+1)
 	admin := func(t *metapb.Token) bool { return administers(t, at) }
 	if admin(gone) && !slices.ContainsFunc(rest, admin) {
-		return s, refuse(kv.CodeConflict, "token %s is the last one that may administer the cluster: make another one first", gone.Id)
+		return refuse(kv.CodeConflict, "token %s is the last one that may administer the cluster: make another one first", gone.Id)
 	}
-	next := *s
-	next.tokens = &TokenSet{list: rest, bootstrapped: s.tokens.bootstrapped}
-	return &next, &metapb.Result{Token: gone}
+	s.tokens = &TokenSet{list: rest, bootstrapped: s.tokens.bootstrapped}
+	return &metapb.Result{Token: gone}
 }
 
 func administers(t *metapb.Token, at int64) bool {
