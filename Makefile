@@ -5,14 +5,20 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 BINARY  ?= bin/quorate
 LDFLAGS := -s -w -X main.release=$(VERSION)
 
-.PHONY: help build release vulncheck test check replay soak deps bench-compare bench-scale bench-regions proto clean
+.PHONY: help build install release vulncheck test check replay soak deps bench-compare bench-scale bench-regions proto clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # With gRPC's tracing pages, the linker would keep every unused method: 8 MB of the binary.
+# scripts/lib.sh has the same flags, so the tests reuse what these targets compile.
+BUILDFLAGS := -trimpath -tags grpcnotrace -gcflags=all=-dwarf=false -ldflags '$(LDFLAGS)'
+
 build: ## bin/quorate, one static binary
-	CGO_ENABLED=0 $(GO) build -trimpath -tags grpcnotrace -ldflags '$(LDFLAGS)' -o $(BINARY) ./cmd/quorate
+	CGO_ENABLED=0 $(GO) build $(BUILDFLAGS) -o $(BINARY) ./cmd/quorate
+
+install: ## the same binary, in Go's bin directory
+	CGO_ENABLED=0 $(GO) install $(BUILDFLAGS) ./cmd/quorate
 
 release: ## dist/: archives for Linux and macOS, .deb, .rpm and checksums
 	./scripts/release.sh '$(VERSION)'
