@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -84,14 +84,7 @@ func (a *agent) createAssigned(ctx context.Context, state *meta.State, once *onc
 // destroyRemoved destroys replicas that their shards have removed, once per tick.
 func (a *agent) destroyRemoved(ctx context.Context) {
 	once := newOnceLog(a.log)
-	ticker := time.NewTicker(plan.Tick)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range task.Every(ctx, plan.Tick) {
 		if states := a.states.Load(); states != nil && a.opts.Actions != nil {
 			a.destroyStrays(ctx, *states, once)
 		}

@@ -155,6 +155,6 @@ func (c *Control) Close() {
 		c.cancel()
 	}
 	c.mu.Unlock()
-	c.workers.close()
+	c.workers.Close()
 	c.wg.Wait()
 }

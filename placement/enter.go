@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
@@ -34,7 +35,8 @@ func fatalf(format string, args ...any) error { return &fatalError{fmt.Errorf(fo
 // enter returns when this node belongs to a cluster and has its replica of the meta shard. Its
 // error is fatal, or the context's.
 func (a *agent) enter(ctx context.Context) error {
-	for wait := enterPauseFirst; ; wait = min(2*wait, enterPauseLast) {
+	backoff := task.Backoff{First: enterPauseFirst, Max: enterPauseLast}
+	for {
 		done, err := a.enterOnce(ctx)
 		if done {
 			return nil
@@ -47,7 +49,7 @@ func (a *agent) enter(ctx context.Context) error {
 			return ctx.Err()
 		}
 		a.once.report("not in a cluster yet", err.Error())
-		if !pause.For(ctx, wait) {
+		if !task.Pause(ctx, backoff.Next()) {
 			return ctx.Err()
 		}
 	}

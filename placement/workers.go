@@ -3,31 +3,23 @@ package placement
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
 // handlersMax bounds the requests of peers that are being worked on.
 const handlersMax = 16
 
-// workers runs handlers that would block the mesh's goroutine. It owns their goroutines: close
+// workers runs handlers that would block the mesh's goroutine. It owns their goroutines: Close
 // stops them and waits.
 type workers struct {
-	ctx    context.Context
-	cancel context.CancelFunc
-	slots  chan struct{}
-
-	mu     sync.Mutex
-	closed bool
-	wg     sync.WaitGroup // Add only under mu while not closed
+	*task.Group
+	slots chan struct{}
 }
 
-func newWorkers() *workers {
-	ctx, cancel := context.WithCancel(context.Background())
-	return &workers{ctx: ctx, cancel: cancel, slots: make(chan struct{}, handlersMax)}
-}
+func newWorkers() *workers { return &workers{task.NewGroup(), make(chan struct{}, handlersMax)} }
 
 // serve runs f on its own goroutine and replies with its answer. It refuses if there are too
 // many requests or the node is closing.
@@ -38,30 +30,16 @@ func (w *workers) serve(timeout time.Duration, reply func([]byte, error), f func
 		reply(nil, kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "too many control requests at once"))
 		return
 	}
-	w.mu.Lock()
-	if w.closed {
-		w.mu.Unlock()
-		<-w.slots
-		reply(nil, kv.Errorf(kv.CodeDraining, kv.OutcomeNotApplied, "the node is shutting down"))
-		return
-	}
-	w.wg.Add(1)
-	w.mu.Unlock()
-	go func() {
-		defer w.wg.Done()
+	started := w.Go(func(ctx context.Context) {
 		defer func() { <-w.slots }()
-		ctx, cancel := context.WithTimeout(w.ctx, timeout)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		reply(f(ctx))
-	}()
-}
-
-func (w *workers) close() {
-	w.mu.Lock()
-	w.closed = true
-	w.mu.Unlock()
-	w.cancel()
-	w.wg.Wait()
+	})
+	if !started {
+		<-w.slots
+		reply(nil, kv.Errorf(kv.CodeDraining, kv.OutcomeNotApplied, "the node is shutting down"))
+	}
 }
 
 // onceLog logs a message once per reason, so that something retried every

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
 	"github.com/quorate-db/quorate/raftnode/internal/wire"
@@ -81,9 +82,7 @@ func (h *Host) settleDoubts() {
 		if over {
 			return
 		}
-		select {
-		case <-time.After(doubtPoll):
-		case <-h.ctx.Done():
+		if !task.Pause(h.ctx, doubtPoll) {
 			return
 		}
 	}

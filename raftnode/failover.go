@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
@@ -95,7 +96,7 @@ func (h *Host) replaceLeadersOn(node kv.NodeID, mayRun bool) {
 	if candidates == 0 {
 		return
 	}
-	if ok, _ := h.shared.repeats.Allow(node.String(), time.Now()); ok {
+	if ok, _ := h.shared.repeats.Allow(node.String(), adapter.RepeatInterval); ok {
 		h.log.Info("a node is gone; its shards elect new leaders", "peer", node, "shards", candidates)
 	}
 }
@@ -225,7 +226,8 @@ const (
 // The other replicas may be created a little later, so it waits until a majority runs, and
 // stands. It returns when any leader is known.
 func (r *Replica) StandUntilLed(ctx context.Context) error {
-	began, pause := time.Now(), standRetryMin
+	backoff := task.Backoff{First: standRetryMin, Max: standRetryMax}
+	began, pause := time.Now(), backoff.Next()
 	for {
 		if _, led := r.leader(); led {
 			return nil
@@ -242,7 +244,7 @@ func (r *Replica) StandUntilLed(ctx context.Context) error {
 			return r.errWaited(ctx, "stand for election")
 		}
 		if time.Since(began) > standEager {
-			pause = min(2*pause, standRetryMax)
+			pause = backoff.Next()
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/flow"
@@ -60,7 +61,7 @@ type sharedByInstances struct {
 	gather    *adapter.Gatherer
 	beats     *adapter.Beats
 	links     *flow.Links
-	repeats   adapter.Repeats
+	repeats   task.Repeats
 	elections elections
 	stopped   chan struct{} // closed when the instances need no more heartbeats
 }
@@ -313,17 +314,10 @@ func (h *Host) HandOver(ctx context.Context) {
 // run reads the clocks of peers and starts repairs until the host closes.
 func (h *Host) run() {
 	defer h.wg.Done()
-	tick := time.NewTicker(tickInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			h.askClocks(h.Replicas()...)
-			for _, r := range h.Replicas() {
-				r.Repair()
-			}
-		case <-h.ctx.Done():
-			return
+	for range task.Every(h.ctx, tickInterval) {
+		h.askClocks(h.Replicas()...)
+		for _, r := range h.Replicas() {
+			r.Repair()
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/reread"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/raftlog"
 )
@@ -132,9 +133,7 @@ func (s *logStore) retryRead(read func() error) error {
 	s.r.suspend()
 	defer s.r.unsuspend()
 	for began := time.Now(); reread.MayPass(err) && time.Since(began) < readRetryMax; err = read() {
-		select {
-		case <-time.After(readRetryPause):
-		case <-s.r.ctx.Done():
+		if !task.Pause(s.r.ctx, readRetryPause) {
 			return err
 		}
 	}

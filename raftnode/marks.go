@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -187,9 +188,7 @@ func (m *marks) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		select {
-		case <-time.After(marksEvery):
-		case <-ctx.Done():
+		if !task.Pause(ctx, marksEvery) {
 			return
 		}
 		m.save()

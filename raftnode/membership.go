@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
@@ -133,9 +134,7 @@ func (r *Replica) awaitCaughtUp(ctx context.Context, inst *adapter.Instance, id 
 			}
 			return lags
 		}
-		select {
-		case <-time.After(promotePoll):
-		case <-ctx.Done():
+		if !task.Pause(ctx, promotePoll) {
 			return lags
 		}
 	}

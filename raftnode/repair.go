@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
@@ -138,9 +139,7 @@ func (x *repair) run() {
 // await waits until the state is whole or done returns true, at most for limit.
 func (x *repair) await(limit time.Duration, done func() bool) {
 	for began := time.Now(); x.r.damage() != nil && time.Since(began) < limit && !done(); {
-		select {
-		case <-time.After(repairPoll):
-		case <-x.r.ctx.Done():
+		if !task.Pause(x.r.ctx, repairPoll) {
 			return
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
@@ -232,7 +233,7 @@ func (r *Replica) giveUp(why error) {
 // counted, and logged only for debugging. The meta shard's are always logged.
 func (r *Replica) logSeldom(msg string, args ...any) {
 	if r.id.Shard != kv.MetaShard {
-		ok, suppressed := r.host.shared.repeats.Allow(msg, time.Now())
+		ok, suppressed := r.host.shared.repeats.Allow(msg, adapter.RepeatInterval)
 		if !ok {
 			r.log.Debug(msg, args...)
 			return
@@ -336,9 +337,7 @@ func (r *Replica) startTerm(inst *adapter.Instance, term uint64) {
 			if current != inst || !leads || now != term || r.tryStartTerm(inst, term) {
 				return
 			}
-			select {
-			case <-time.After(startTermRetry):
-			case <-r.ctx.Done():
+			if !task.Pause(r.ctx, startTermRetry) {
 				return
 			}
 		}

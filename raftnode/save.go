@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -106,9 +107,7 @@ func (r *Replica) saveInstalled() error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(saveRetry):
-		case <-r.ctx.Done():
+		if !task.Pause(r.ctx, saveRetry) {
 			return errors.Join(r.ctx.Err(), err)
 		}
 	}

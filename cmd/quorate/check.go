@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-db/quorate/client"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 const checkPoll = 300 * time.Millisecond
@@ -51,9 +52,7 @@ check continues.`,
 func runCheck(ctx context.Context, c *client.Client) (client.DataCheck, error) {
 	result, err := c.BeginCheck(ctx)
 	for err == nil && slices.ContainsFunc(result.Nodes, func(n client.NodeCheck) bool { return n.Running }) {
-		select {
-		case <-time.After(checkPoll):
-		case <-ctx.Done():
+		if !task.Pause(ctx, checkPoll) {
 			return result, ctx.Err()
 		}
 		var now client.DataCheck

@@ -21,6 +21,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 // Options say how a Server differs from its http.Server.
@@ -142,7 +144,7 @@ const acceptsPerTurn = 32
 
 // accept accepts connections until the listener is closed.
 func (s *Server) accept(l net.Listener, rest *handoff) error {
-	pause := 5 * time.Millisecond
+	backoff := task.Backoff{First: 5 * time.Millisecond, Max: acceptPauseMax}
 	for n := 1; ; n++ {
 		if n%acceptsPerTurn == 0 {
 			runtime.Gosched()
@@ -151,7 +153,7 @@ func (s *Server) accept(l net.Listener, rest *handoff) error {
 		var ne net.Error
 		switch {
 		case err == nil:
-			pause = 5 * time.Millisecond
+			backoff.Reset()
 		case s.closing.Load():
 			for _, nc := range waiting(l) {
 				s.take(nc, rest)
@@ -159,12 +161,12 @@ func (s *Server) accept(l net.Listener, rest *handoff) error {
 			return nil
 		//lint:ignore SA1019 net/http uses the same method; the errors have no other mark.
 		case errors.As(err, &ne) && ne.Temporary():
+			pause := backoff.Next()
 			s.opts.Logger.Warn("cannot accept a connection", "err", err, "again_in", pause)
 			select {
 			case <-time.After(pause):
 			case <-rest.done:
 			}
-			pause = min(2*pause, acceptPauseMax)
 			continue
 		default:
 			return fmt.Errorf("accept: %w", err)

@@ -35,6 +35,7 @@ var arrows = map[string][]string{
 	"router/internal/watch":    {"kv", "router/routerpb"},
 	"internal/pause":           {},
 	"internal/invariants":      {},
+	"internal/task":            {},
 	"internal/socket":          {},
 	"internal/proposal":        {"kv"},
 	"placement":                {"kv", "placement", "internal/access"},
@@ -192,7 +193,7 @@ func forbidden(rel string, imports, allowed []string) []string {
 	var bad []string
 	for _, imp := range imports {
 		target, ours := strings.CutPrefix(imp, module+"/")
-		if !ours || within(target, "kv") || target == "internal/pause" || target == "internal/invariants" || within(target, rel) {
+		if !ours || within(target, "kv") || target == "internal/pause" || target == "internal/task" || target == "internal/invariants" || within(target, rel) {
 			continue
 		}
 		if !slices.ContainsFunc(allowed, func(a string) bool { return within(target, a) }) {

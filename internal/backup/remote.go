@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 const (
@@ -59,9 +61,7 @@ func (r *remote) retry(ctx context.Context, do func() error) error {
 		if !errors.As(err, new(transient)) || attempt >= attemptsMin && (!r.works.Load() || time.Since(began) > r.patience) {
 			return err
 		}
-		select {
-		case <-time.After(r.pause):
-		case <-ctx.Done():
+		if !task.Pause(ctx, r.pause) {
 			return err
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 // etcdKeyspace is the keyspace that Options.EtcdPort serves. Its prefix is its name and a slash.
@@ -70,9 +72,7 @@ func (d *supervisor) awaitEtcd(ctx context.Context, node int) error {
 				return nil
 			}
 		}
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
+		if !task.Pause(ctx, 20*time.Millisecond) {
 			return fmt.Errorf("node %d does not serve etcd's API at %s: %w", node, d.o.etcdAddress(node), ctx.Err())
 		}
 	}

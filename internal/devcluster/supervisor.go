@@ -19,6 +19,7 @@ import (
 	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/internal/atomicfile"
 	"github.com/quorate-db/quorate/internal/localcluster"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 // nodesMax bounds the nodes of a cluster, including removed ones: peers use the ports
@@ -397,9 +398,7 @@ func (d *supervisor) retire(i int) {
 // may not know itself yet.
 func (d *supervisor) awaitRemoval(ctx context.Context, i int) {
 	for {
-		select {
-		case <-time.After(removalPause):
-		case <-ctx.Done():
+		if !task.Pause(ctx, removalPause) {
 			return
 		}
 		if d.cluster.Running(i) {

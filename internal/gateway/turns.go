@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -184,14 +185,14 @@ func (t *Turn) End(served bool) {
 
 // Patiently calls try until it ends otherwise than refused for an overload, or until ctx ends.
 func Patiently(ctx context.Context, try func() error) error {
-	for pause := time.Millisecond; ; pause = min(2*pause, time.Second/2) {
+	backoff := task.Backoff{First: time.Millisecond, Max: time.Second / 2}
+	for {
 		err := try()
 		if err == nil || kv.CodeOf(err) != kv.CodeOverloaded || kv.OutcomeOf(err) == kv.OutcomeUnknown {
 			return err
 		}
-		select {
-		case <-time.After(pause + rand.N(pause)):
-		case <-ctx.Done():
+		pause := backoff.Next()
+		if !task.Pause(ctx, pause+rand.N(pause)) {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -84,10 +85,8 @@ func (r *Recorder) Run(ctx context.Context, read func() Gauges) {
 	for {
 		// The first step is at least half as long as the others.
 		end := time.Now().Add(Step / 2).Truncate(Step).Add(Step)
-		select {
-		case <-ctx.Done():
+		if !task.Pause(ctx, time.Until(end)) {
 			return
-		case <-time.After(time.Until(end)):
 		}
 		gauges, now := read(), time.Now()
 		gauges.Reads, gauges.Writes = max(gauges.Reads, before.Reads), max(gauges.Writes, before.Writes)

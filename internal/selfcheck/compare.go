@@ -157,7 +157,7 @@ func (c *checker) onDigest(_ kv.NodeID, data []byte, reply func([]byte, error)) 
 		reply(nil, kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "the node is computing %d digests", digestsMax))
 		return
 	}
-	if !c.node.spawn(func(ctx context.Context) {
+	if !c.node.tasks.Go(func(ctx context.Context) {
 		defer func() { <-c.digests }()
 		if d, err := c.digest(ctx, req); err != nil {
 			reply(nil, kv.AsError(err))

@@ -10,10 +10,10 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/shards"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -61,16 +61,13 @@ type Monitor struct {
 	repairer *repairer
 	checker  *checker
 
-	ctx    context.Context
-	cancel context.CancelFunc
-	mu     sync.Mutex // orders spawn and Close
-	wg     sync.WaitGroup
+	tasks *task.Group
 }
 
 // Open records the beginning of a run in the data directory.
 func Open(o Options) *Monitor {
 	m := &Monitor{Options: o, clock: newTrustedClock(o.Wall, o.Monotonic, o.Log)}
-	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.tasks = task.NewGroup()
 	m.copies, m.repairer, m.checker = newCopyDetector(m), &repairer{node: m, turn: make(chan struct{}, 1)}, newChecker(m)
 	return m
 }
@@ -107,30 +104,14 @@ func (m *Monitor) Register(p Parts) {
 
 // Start begins the background work. It calls accepted once no other node takes this one for a copy.
 func (m *Monitor) Start(accepted func()) {
-	m.spawn(func(ctx context.Context) { m.copies.exchangeLoop(ctx, accepted) })
-	m.spawn(m.copies.saveLoop)
-	m.spawn(m.repairer.run)
-	m.spawn(m.checker.run)
-}
-
-// spawn runs a function until Close, and reports false if that has been called.
-func (m *Monitor) spawn(f func(context.Context)) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.ctx.Err() != nil {
-		return false
-	}
-	m.wg.Go(func() { f(m.ctx) })
-	return true
+	m.tasks.Go(func(ctx context.Context) { m.copies.exchangeLoop(ctx, accepted) })
+	m.tasks.Go(m.copies.saveLoop)
+	m.tasks.Go(m.repairer.run)
+	m.tasks.Go(m.checker.run)
 }
 
 // Close stops the background work and waits for it.
-func (m *Monitor) Close() {
-	m.mu.Lock()
-	m.cancel()
-	m.mu.Unlock()
-	m.wg.Wait()
-}
+func (m *Monitor) Close() { m.tasks.Close() }
 
 // Condition returns what the node reports of itself to the control plane.
 func (m *Monitor) Condition() placement.Condition {

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate-db/quorate/internal/history"
 	"github.com/quorate-db/quorate/internal/load"
 	"github.com/quorate-db/quorate/internal/survey"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
@@ -49,10 +50,8 @@ func (l *clusterLoad) start(ctx context.Context) (stop func()) {
 	running.Go(func() { l.recorder.Run(ctx, l.gauges) })
 	running.Go(func() {
 		for {
-			select {
-			case <-ctx.Done():
+			if !task.Pause(ctx, hotKeysEvery) {
 				return
-			case <-time.After(hotKeysEvery):
 			}
 			limit := cmp.Or(l.node.machine.State().Config().SplitLoad, kv.DefaultClusterConfig().SplitLoad)
 			problems := l.node.shards.Load().Problems(limit, l.shardOf)

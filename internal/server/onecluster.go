@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/quorate-db/quorate/raftnode/peer"
 	"github.com/quorate-db/quorate/store/engine"
 )
@@ -57,16 +59,16 @@ func (p *process) misdialled(caller peer.PeerInfo) {
 // Meanwhile clients are refused, which sends them to other nodes, and the peer port stays open, so that
 // the first cluster can report this node.
 func (p *process) awaitOneCluster(ctx context.Context) (serve bool, failure error) {
-	for logged := (time.Time{}); ; {
+	rarely := rate.Sometimes{Interval: secondClusterLogEvery}
+	for {
 		text, err := os.ReadFile(p.secondClusterPath())
 		if errors.Is(err, fs.ErrNotExist) {
 			p.shut.Store(false)
 			return true, nil
 		}
-		if time.Since(logged) >= secondClusterLogEvery {
-			logged = time.Now()
+		rarely.Do(func() {
 			p.log.Error("not serving clients: "+strings.TrimSpace(string(text)), "file", p.secondClusterPath())
-		}
+		})
 		select {
 		case <-ctx.Done():
 			return false, nil

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/quorate-db/quorate/internal/proposal"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/raftnode"
@@ -38,7 +39,8 @@ func (s *sweeper) startRevoking(ctx context.Context, r *raftnode.Replica, m Mach
 	}
 	s.wg.Go(func() {
 		defer s.revoking.Delete(r.ID())
-		for pause := revokePause; pause < sweepEvery/2; {
+		backoff := task.Backoff{First: revokePause, Max: sweepEvery / 2}
+		for pause := backoff.Next(); pause < backoff.Max; {
 			command, due := m.RevokeCommand(nowMs, sinceMs)
 			if !due {
 				return
@@ -46,12 +48,10 @@ func (s *sweeper) startRevoking(ctx context.Context, r *raftnode.Replica, m Mach
 			if s.revoke(ctx, r, command) {
 				continue
 			}
-			select {
-			case <-ctx.Done():
+			if !task.Pause(ctx, pause) {
 				return
-			case <-time.After(pause):
-				pause *= 2
 			}
+			pause = backoff.Next()
 		}
 	})
 }

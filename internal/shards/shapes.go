@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/quorate-db/quorate/internal/load"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -112,7 +113,7 @@ func (s *shapes) take() []store.ShapeEvent {
 // run works until close. It handles events in order, and retries failed ones after a pause,
 // together with those that arrived meanwhile.
 func (s *shapes) run() {
-	pause := shapeRetryMin
+	backoff := task.Backoff{First: shapeRetryMin, Max: shapeRetryMax}
 	look := time.NewTicker(missedEvery)
 	defer look.Stop()
 	for {
@@ -129,15 +130,12 @@ func (s *shapes) run() {
 			s.note(e)
 		}
 		if len(failed) == 0 {
-			pause = shapeRetryMin
+			backoff.Reset()
 			continue
 		}
-		select {
-		case <-time.After(pause):
-		case <-s.ctx.Done():
+		if !task.Pause(s.ctx, backoff.Next()) {
 			return
 		}
-		pause = min(2*pause, shapeRetryMax)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/raftnode"
@@ -71,16 +72,9 @@ func (s *sweeper) close() {
 }
 
 func (s *sweeper) run(ctx context.Context) {
-	ticker := time.NewTicker(sweepEvery)
-	defer ticker.Stop()
 	slots := make(chan struct{}, sweepsAtOnce)
 	var sweeping sync.Map // has the ids of the replicas that are being swept
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range task.Every(ctx, sweepEvery) {
 		past := make(map[kv.ServerID]*pastTimes, len(s.past))
 		replicas := s.host.Replicas()
 		keyspaces := int64(0)

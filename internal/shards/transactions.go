@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/raftnode"
@@ -44,15 +45,8 @@ type oldestLock struct {
 }
 
 func (t *txnCleaner) run(ctx context.Context) {
-	ticker := time.NewTicker(tidyEvery)
-	defer ticker.Stop()
 	before := map[kv.ServerID]oldestLock{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range task.Every(ctx, tidyEvery) {
 		var round sync.WaitGroup
 		now := map[kv.ServerID]oldestLock{}
 		for _, r := range t.host.Replicas() {

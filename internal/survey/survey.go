@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
@@ -31,44 +32,21 @@ const (
 
 // Survey is one node's part in all surveys. It owns the goroutines that answer other nodes.
 type Survey struct {
-	mesh   peer.Mesh
-	nodes  func() []kv.NodeInfo
-	life   context.Context
-	cancel context.CancelFunc
-
-	mu      sync.Mutex
-	closed  bool
-	running sync.WaitGroup // Go only under mu while not closed
+	mesh    peer.Mesh
+	nodes   func() []kv.NodeInfo
+	answers *task.Group
 }
 
 // New returns a Survey. nodes returns the cluster's nodes with their ids and names, this one included.
 func New(mesh peer.Mesh, nodes func() []kv.NodeInfo) *Survey {
-	s := &Survey{mesh: mesh, nodes: nodes}
-	s.life, s.cancel = context.WithCancel(context.Background())
-	return s
+	return &Survey{mesh: mesh, nodes: nodes, answers: task.NewGroup()}
 }
 
 // Nodes returns the ids and names of the nodes that are asked.
 func (s *Survey) Nodes() []kv.NodeInfo { return s.nodes() }
 
 // Close cancels the answers that are being prepared, and waits for them.
-func (s *Survey) Close() {
-	s.mu.Lock()
-	s.closed = true
-	s.mu.Unlock()
-	s.cancel()
-	s.running.Wait()
-}
-
-// start runs f on a goroutine. It reports false if the Survey is closed.
-func (s *Survey) start(f func()) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.closed {
-		s.running.Go(f)
-	}
-	return !s.closed
-}
+func (s *Survey) Close() { s.answers.Close() }
 
 // Question is one kind of query Q, which every node answers with an A.
 type Question[Q, A any] struct {
@@ -99,8 +77,8 @@ func (q *Question[Q, A]) serve(_ kv.NodeID, req []byte, reply func([]byte, error
 		reply(nil, kv.Errorf(kv.CodeOverloaded, kv.OutcomeNotApplied, "the node is busy with %d such queries", answersMax))
 		return
 	}
-	started := q.survey.start(func() {
-		ctx, cancel := context.WithTimeout(q.survey.life, answerTimeout)
+	started := q.survey.answers.Go(func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 		defer cancel()
 		answer, err := q.answer(ctx, query)
 		<-q.slots

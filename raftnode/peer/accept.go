@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -71,11 +72,11 @@ func (d *admission) mayLog() bool {
 
 // accept takes connections in until the listener closes.
 func (t *TCP) accept() {
-	pause := time.Duration(0)
+	backoff := task.Backoff{First: 5 * time.Millisecond, Max: time.Second}
 	for {
 		conn, err := t.listener.Accept()
 		if err == nil {
-			pause = 0
+			backoff.Reset()
 			t.receive(conn)
 			continue
 		}
@@ -83,14 +84,10 @@ func (t *TCP) accept() {
 			return
 		}
 		// Most likely out of file descriptors, which may become free.
-		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+		pause := backoff.Next()
 		t.log.Error("accept failed", "err", err, "retry_in", pause)
-		timer := time.NewTimer(pause)
-		select {
-		case <-t.ctx.Done():
-			timer.Stop()
+		if !task.Pause(t.ctx, pause) {
 			return
-		case <-timer.C:
 		}
 	}
 }
@@ -117,7 +114,7 @@ func (t *TCP) receive(conn net.Conn) {
 func (t *TCP) refused(conn net.Conn, reason string, err error) {
 	t.opts.Hooks.Refused(reason)
 	// A node that starts calls all --join addresses, its own among them.
-	if reason == refuseSelf.String() || !t.refusals.news("from "+addressOf(conn).String(), err.Error(), t.clock()) {
+	if reason == refuseSelf.String() || !t.worthLogging("from "+addressOf(conn).String(), err) {
 		return
 	}
 	if t.admission.mayLog() {

@@ -6,15 +6,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
 // steadyAfter is how long a connection must have lived for its end not to count
 // as a failed dial.
 const steadyAfter = time.Second
-
-// failureLogEvery is how often the same failure to connect is logged.
-const failureLogEvery = 30 * time.Second
 
 // link is this node's way to one peer for one class: at most one connection,
 // dialled when a request needs it, and not before a growing pause is over after
@@ -24,15 +22,13 @@ type link struct {
 	to    kv.NodeID
 	class Class
 
-	mu       sync.Mutex
-	conn     *outConn // the newest, nil if it has ended
-	next     *outConn // is to replace conn, once it is connected
-	renewAt  int64    // clock reading before which no other is dialled for that
-	failures int      // in a row
-	retryAt  int64    // clock reading before which no one dials
-	lastErr  error    // why conn ended
-	logged   string   // the failure last logged
-	loggedAt int64
+	mu      sync.Mutex
+	conn    *outConn // the newest, nil if it has ended
+	next    *outConn // is to replace conn, once it is connected
+	renewAt int64    // clock reading before which no other is dialled for that
+	backoff task.Backoff
+	retryAt int64 // clock reading before which no one dials
+	lastErr error // why conn ended
 }
 
 // errEnded: the connection ended between being found and being used.
@@ -94,13 +90,12 @@ func (l *link) drop(c *outConn, lived time.Duration, err error) {
 	}
 	l.conn, l.lastErr = nil, err
 	if lived >= steadyAfter {
-		l.failures, l.retryAt = 0, 0
+		l.backoff.Reset()
+		l.retryAt = 0
 		return
 	}
-	t := &l.tcp.opts.Timing
-	pause := min(t.BackoffMin<<min(l.failures, 16), t.BackoffMax)
+	pause := l.backoff.Next()
 	pause = pause/2 + rand.N(pause/2+1)
-	l.failures++
 	l.retryAt = l.tcp.clock() + int64(pause)
 }
 
@@ -108,18 +103,6 @@ func (l *link) drop(c *outConn, lived time.Duration, err error) {
 func (l *link) dialAtOnce() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failures, l.retryAt = 0, 0
-}
-
-// worthLogging reports whether a failure to connect is news.
-func (l *link) worthLogging(err error) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := l.tcp.clock()
-	text := err.Error()
-	if text == l.logged && time.Duration(now-l.loggedAt) < failureLogEvery {
-		return false
-	}
-	l.logged, l.loggedAt = text, now
-	return true
+	l.backoff.Reset()
+	l.retryAt = 0
 }

@@ -148,7 +148,7 @@ func (c *outConn) run() {
 	c.link.drop(c, lived, err)
 	c.failAll(err)
 	c.tcp.judgeEnd(c.link.to, w != nil, err)
-	if !errors.Is(err, errShutdown) && !errors.Is(err, errRetired) && c.link.worthLogging(err) {
+	if !errors.Is(err, errShutdown) && !errors.Is(err, errRetired) && c.tcp.worthLogging(fmt.Sprint(c.link.to, c.link.class), err) {
 		c.tcp.log.Warn("no connection", "peer", c.link.to, "class", c.link.class, "err", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -35,7 +36,7 @@ type TCP struct {
 	ins       registry[*inConn]
 	monitor   monitor
 	admission admission
-	refusals  refusalLog
+	failures  task.Repeats
 	segments  segmentPool
 
 	mu       sync.RWMutex
@@ -249,6 +250,7 @@ func (t *TCP) link(key linkKey) (*link, error) {
 	defer t.mu.Unlock()
 	if l = t.links[key]; l == nil {
 		l = &link{tcp: t, to: key.to, class: key.class}
+		l.backoff = task.Backoff{First: t.opts.Timing.BackoffMin, Max: t.opts.Timing.BackoffMax}
 		t.links[key] = l
 	}
 	return l, nil
@@ -291,7 +293,7 @@ func (t *TCP) ask(ctx context.Context, address string, m Method, req []byte) (kv
 	w, welcome, err := t.dial(dialCtx, address, hello)
 	stopped()
 	if err != nil {
-		t.refusals.warn(t, address, err)
+		t.logRefusal(address, err)
 		code, from := kv.CodeUnavailable, kv.NodeID(0)
 		if no := (*refusalError)(nil); errors.As(err, &no) {
 			if from = no.by; no.reason == refuseSelf {

@@ -4,15 +4,16 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/quorate-db/quorate/internal/task"
 )
 
-// repeatInterval bounds how often a node repeats a message: the library reports every failed
+// RepeatInterval bounds how often a node repeats a message: the library reports every failed
 // heartbeat, and there are many shards.
-const repeatInterval = 5 * time.Second
+const RepeatInterval = 5 * time.Second
 
 // raftLogger writes the library's log lines to slog, with the replica's attributes. The library
 // logs normal events, such as a silent peer, as errors, so its errors become warnings.
@@ -20,40 +21,11 @@ type raftLogger struct {
 	hclog.Logger // does nothing; it has the methods that the library does not call
 	to           *slog.Logger
 	args         []any // implied by With
-	seen         *Repeats
+	seen         *task.Repeats
 }
 
-// Repeats limits how often all replicas of a node together log the same message. The zero value is ready.
-type Repeats struct {
-	mu   sync.Mutex
-	last map[string]repeat
-}
-
-type repeat struct {
-	at         time.Time
-	suppressed int
-}
-
-func newRaftLogger(to *slog.Logger, seen *Repeats) hclog.Logger {
+func newRaftLogger(to *slog.Logger, seen *task.Repeats) hclog.Logger {
 	return &raftLogger{Logger: hclog.NewNullLogger(), to: to, seen: seen}
-}
-
-// Allow reports whether to log a message now, and how many were suppressed since the last time.
-// Messages are constants, so the map is small.
-func (r *Repeats) Allow(msg string, now time.Time) (bool, int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	e, known := r.last[msg]
-	if known && now.Sub(e.at) < repeatInterval {
-		e.suppressed++
-		r.last[msg] = e
-		return false, 0
-	}
-	if r.last == nil {
-		r.last = map[string]repeat{}
-	}
-	r.last[msg] = repeat{at: now}
-	return true, e.suppressed
 }
 
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
@@ -62,7 +34,7 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	suppressed := 0
 	if to >= slog.LevelWarn {
 		var ok bool
-		if ok, suppressed = l.seen.Allow(msg, time.Now()); !ok {
+		if ok, suppressed = l.seen.Allow(msg, RepeatInterval); !ok {
 			to = slog.LevelDebug
 		}
 	}

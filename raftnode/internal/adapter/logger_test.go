@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 // TestLibraryLinesHaveNoKeyTwice uses the server's logger, which has some keys in common with the
@@ -15,7 +17,7 @@ import (
 func TestLibraryLinesHaveNoKeyTwice(t *testing.T) {
 	var out bytes.Buffer
 	to := slog.New(slog.NewJSONHandler(&out, nil)).With("name", "node1", "node", "a", "shard", "7")
-	l := newRaftLogger(to, &Repeats{})
+	l := newRaftLogger(to, &task.Repeats{})
 	l.Warn("rejecting vote request", "from", "b/7/1", "leader", "c")
 	l.Warn("failed to contact", "server-id", "b/7/1", "time", 1500*time.Millisecond)
 	l.With("node", "follower").Error("entering state", "name", "x", "level", 3, "msg", "y", "shard", 9, "suppressed", hclog.Fmt("%d", 4))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/raftnode/internal/flow"
 	"github.com/quorate-db/quorate/raftnode/internal/wire"
 	"github.com/quorate-db/quorate/raftnode/peer"
@@ -116,8 +117,9 @@ func (t *transport) answerTimeout(e wire.Envelope) time.Duration {
 func (t *transport) awaitAnswer(e wire.Envelope, m *raft.AppendEntriesRequest) []byte {
 	req := t.encodeAppend(e, m)
 	began := time.Now()
-	for wait := answerWaitFirst; time.Since(began) < answerWaitMax; wait = min(max(2*wait, answerWaitFirst), t.Heartbeat/4) {
-		if !t.pause(wait) || !t.leads(m.Term) {
+	backoff := task.Backoff{First: answerWaitFirst, Max: t.Heartbeat / 4}
+	for time.Since(began) < answerWaitMax {
+		if !t.pause(backoff.Next()) || !t.leads(m.Term) {
 			return nil
 		}
 		if data, err := t.call(peer.MethodAppendEntries, e.To, req, t.answerTimeout(e)); err == nil {
@@ -125,7 +127,7 @@ func (t *transport) awaitAnswer(e wire.Envelope, m *raft.AppendEntriesRequest) [
 		}
 		if waited := time.Since(began); waited >= t.Heartbeat && t.Beats.allowSleep() {
 			t.sleep(wire.Beat{Envelope: e, Term: m.Term}, nil, time.After(answerWaitMax-waited))
-			wait = 0
+			backoff.Reset()
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/flow"
 	"github.com/quorate-db/quorate/raftnode/peer"
@@ -22,7 +23,7 @@ type Options struct {
 	Gather  *Gatherer
 	Beats   *Beats
 	Links   *flow.Links
-	Repeats *Repeats
+	Repeats *task.Repeats
 	// Lateness returns how much longer a response from a node may take because CPU time is short.
 	Lateness func(kv.NodeID) time.Duration
 	// See raftnode.Timing.
