@@ -70,8 +70,9 @@ type limiter struct {
 	usedAt   time.Time // when a request last had to wait
 	shields  bool      // see latencyShielded
 
-	lasting    time.Duration // see noteStrain
-	strainedAt time.Time
+	// Averages that no single sample can make severe: of the whole delay, and of the part behind other goroutines.
+	lasting, own time.Duration
+	strainedAt   time.Time
 
 	period
 }
@@ -93,7 +94,7 @@ func newLimiter(processors int) limiter {
 
 // resume begins to measure after a time without samples.
 func (l *limiter) resume(now time.Time) {
-	l.period, l.lasting = period{began: now}, 0
+	l.period, l.lasting, l.own = period{began: now}, 0, 0
 	l.forget(now)
 }
 
@@ -126,12 +127,13 @@ func (l *limiter) saturated(now time.Time) bool {
 // strained reports whether the node, or one that it forwards to, has lately been very short of CPU time.
 func (l *limiter) strained(now time.Time) bool { return now.Sub(l.strainedAt) < strainKept }
 
-// noteStrain adds a sample to the lasting delay, an average that no single sample can make severe. One late sample
-// may only mean that the whole process was paused, as happens on shared machines.
-func (l *limiter) noteStrain(now time.Time, delay time.Duration, waiting bool) {
+// noteStrain takes a sample of the delay, and of the part that was spent behind this process's own goroutines. Only
+// that part shows a strain. On a shared machine, the whole process is late at times however little it does.
+func (l *limiter) noteStrain(now time.Time, delay, own time.Duration, waiting bool) {
 	l.lasting += (min(delay, delayMax) - l.lasting) / lastingSamples
-	held := waiting && l.strained(now) && l.late() // the limit may be what keeps the delay from being severe
-	if l.lasting > delaySevere || held {
+	l.own += (min(own, delayMax) - l.own) / lastingSamples
+	held := waiting && l.strained(now) && l.own > delayBusy // the limit may be what keeps it from being severe
+	if l.own > delaySevere || held {
 		l.strainedAt = now
 	}
 }
@@ -153,7 +155,6 @@ func (l *limiter) sample(now time.Time, delay time.Duration, waiting bool) (grow
 	weight := min(1, float64(now.Sub(l.sampled))/float64(smoothing))
 	l.delay += time.Duration(weight * float64(delay-l.delay))
 	l.sampled = now
-	l.noteStrain(now, delay, waiting)
 	if l.waited = l.waited || waiting; l.waited {
 		l.usedAt = now
 	}

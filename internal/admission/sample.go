@@ -33,6 +33,7 @@ func (q *Queue) scheduleLocked(now time.Time, after time.Duration) {
 // sample measures how long a goroutine waits for a processor, and adjusts the limit. The goroutine of a
 // timer goes ahead of all others, so it first joins the end of their queue.
 func (q *Queue) sample() {
+	woken := time.Now()
 	q.yield()
 	now := time.Now()
 	q.mu.Lock()
@@ -43,6 +44,7 @@ func (q *Queue) sample() {
 	own, forwarded := &q.lines[0], &q.lines[1]
 	q.limiter.peak = max(q.limiter.peak, own.cost(), int(forwarded.load()))
 	waiting := own.waiting.Load()+forwarded.waiting.Load() > 0
+	q.limiter.noteStrain(now, now.Sub(q.due), now.Sub(woken), waiting)
 	growing := q.limiter.sample(now, now.Sub(q.due), waiting)
 	// The relief itself may empty the queue, so only spare CPU time ends it.
 	if waiting && q.limiter.delay > delaySevere || !q.pressedAt.IsZero() && q.limiter.delay > delayBusy {

@@ -124,3 +124,15 @@ func TestFullShardRefusesOnlyItsOwnRequests(t *testing.T) {
 		})
 	}
 }
+
+func TestBusyNeighboursAreNoStrain(t *testing.T) {
+	for own, want := range map[time.Duration]bool{time.Millisecond: false, 70 * time.Millisecond: true} {
+		l, now := newLimiter(2), time.Now()
+		for range 2 * lastingSamples {
+			l.noteStrain(now, 80*time.Millisecond, own, true)
+		}
+		if l.strained(now) != want {
+			t.Errorf("%s behind its own goroutines: strained: %t", own, !want)
+		}
+	}
+}
