@@ -39,7 +39,6 @@ type pipeline struct {
 	inFlight     int
 	bytes        int
 	progress     time.Time // when a response last arrived, or the wait for one began
-	declined     bool      // the follower has returned an error, as it does without room
 	failed       bool
 	refused      bool      // the follower has refused an append; the library then stops reading answers
 	acknowledged uint64    // the newest entry that the follower has confirmed
@@ -79,17 +78,12 @@ func (f *appendFuture) Response() *raft.AppendEntriesResponse { return &f.resp }
 // Consumer is where the library reads answers.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
 
-// Close makes later sends fail. Later answers are dropped. If the follower has declined entries, it pauses: the
-// library would send them again at once.
+// Close makes later sends fail. Later answers are dropped.
 func (p *pipeline) Close() error {
 	p.mu.Lock()
 	p.failed = true
-	declined := p.declined
 	p.mu.Unlock()
 	p.t.open.remove(p)
-	if declined {
-		p.t.pause(p.t.Heartbeat / 4)
-	}
 	return nil
 }
 
@@ -235,6 +229,9 @@ func (p *pipeline) leave(f *appendFuture) {
 	defer p.signal()
 	now := time.Now()
 	declined := f.hasEntries && f.err != nil && kv.OutcomeOf(f.err) == kv.OutcomeNotApplied
+	if declined {
+		p.t.declined.Store(p.e.To, now)
+	}
 	if declined || f.hasEntries && f.resp.Success {
 		p.t.replicated.Store(&now)
 	}
@@ -243,7 +240,6 @@ func (p *pipeline) leave(f *appendFuture) {
 	p.inFlight--
 	p.bytes -= f.bytes
 	p.progress = now
-	p.declined = p.declined || declined
 	p.failed = p.failed || f.err != nil
 	p.refused = p.refused || !f.resp.Success
 	if f.resp.Success {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,7 @@ type transport struct {
 	stop   chan struct{} // closed when the instance stops, which ends all waits for answers
 
 	replicated atomic.Pointer[time.Time] // see Instance.LastReplicated
+	declined   sync.Map                  // by follower: when it has returned an error for entries, as it does without room
 }
 
 var (
@@ -251,6 +253,9 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 	e, err := t.envelope(id)
 	if err != nil {
 		return nil, err
+	}
+	if at, ok := t.declined.LoadAndDelete(e.To); ok { // the library would send the same entries again at once
+		t.pause(t.Heartbeat/4 - time.Since(at.(time.Time)))
 	}
 	p := newPipeline(t, e)
 	t.open.add(p)
