@@ -362,8 +362,8 @@ The cluster, or the part of it with --prefix, must be empty. --existing keep wri
 keys that do not exist, and --existing replace also overwrites the others. Keys that the
 backup does not have always stay.
 
-To continue an interrupted restore, use --existing keep, and --at with the version that it
-named: a newer backup may have been taken of the unfinished result.`,
+To continue an interrupted restore, repeat it with the --at that it printed: a newer backup
+may hold the unfinished result. Add --existing keep, unless you used --existing replace.`,
 		Example: "  quorate restore /srv/backup\n  quorate restore /srv/backup --at '2026-12-23 12:00'\n  quorate restore /srv/backup --prefix users/ --existing replace",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -393,6 +393,15 @@ named: a newer backup may have been taken of the unfinished result.`,
 	return cmd
 }
 
+// resumeMode returns the --existing that completes an interrupted restore. After replace, keep would
+// leave the remaining keys with their current values.
+func resumeMode(interrupted bulk.Existing) bulk.Existing {
+	if interrupted == bulk.Refuse {
+		return bulk.Keep
+	}
+	return interrupted
+}
+
 func (f *clientFlags) restore(cmd *cobra.Command, c *client.Client, b *backup.Backup, o backup.Order) error {
 	var p backup.Progress
 	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the state of %s (--cluster %s --at %s)\n", b.Taken().Local().Format(time.DateTime), b.Cluster, b.Through)
@@ -420,7 +429,8 @@ func (f *clientFlags) restore(cmd *cobra.Command, c *client.Client, b *backup.Ba
 	case errors.Is(err, backup.ErrKeysExist):
 		return fmt.Errorf("%w: to continue an interrupted restore, use --existing keep and its --at; to overwrite them, --existing replace", err)
 	case err != nil && got.Written > 0:
-		return fmt.Errorf("%w\n%d keys were restored before; --existing keep --cluster %s --at %s continues", err, got.Written, b.Cluster, b.Through)
+		return fmt.Errorf("%w\n%d keys were restored; to continue, repeat the command with --existing %s --cluster %s --at %s",
+			err, got.Written, resumeMode(o.Existing), b.Cluster, b.Through)
 	case err != nil:
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -56,7 +57,7 @@ func TestDocumentedSettings(t *testing.T) {
 
 var (
 	fencePattern = regexp.MustCompile("(?ms)^```(?:console|sh)?\n(.*?)^```")
-	spanPattern  = regexp.MustCompile("`(quorate [^`]+)`")
+	spanPattern  = regexp.MustCompile("`(quorate\\s[^`]+)`")
 	// A word is quoted, or has no characters that end a command.
 	wordPattern = regexp.MustCompile(`^(?:'([^']*)'|([^\s'|;&<>()]+))`)
 )
@@ -77,7 +78,7 @@ func documentedCommands(page string) [][]string {
 		add(m[1])
 	}
 	for _, m := range spanPattern.FindAllStringSubmatch(fencePattern.ReplaceAllString(page, ""), -1) {
-		add(m[1])
+		add(strings.ReplaceAll(m[1], "\n", " "))
 	}
 	return out
 }
@@ -113,11 +114,29 @@ func parses(args []string) error {
 	if len(given) == 0 && cmd.HasParent() {
 		return nil // the text may name a command without its arguments
 	}
+	if cmd.CommandPath() == "quorate config set" {
+		for _, setting := range given {
+			if err := settingParses(setting); err != nil {
+				return err
+			}
+		}
+	}
 	return cmd.ValidateArgs(given)
 }
 
+// settingParses returns the error of NAME=VALUE. The word VALUE stands for any value.
+func settingParses(setting string) error {
+	name, value, _ := strings.Cut(setting, "=")
+	known := slices.ContainsFunc(kv.Settings[:], func(s kv.Setting) bool { return s.Name == name })
+	if known && value == "VALUE" {
+		return nil
+	}
+	_, err := parseChange([]string{setting})
+	return err
+}
+
 func TestWrongCommandsAreFound(t *testing.T) {
-	for _, line := range []string{"nods", "shards splt 7", "nodes --nope", "get a b"} {
+	for _, line := range []string{"nods", "shards splt 7", "nodes --nope", "get a b", "config set histroy=1m", "config set history=soon"} {
 		page := "```console\n$ ./quorate " + line + " | head  # a comment\n```\n"
 		found := documentedCommands(page)
 		if len(found) != 1 || strings.Join(found[0], " ") != line {

@@ -24,7 +24,7 @@ func problemsCommand(env lookupEnv) *cobra.Command {
 		Short:      "Show current problems and how to fix them",
 		Long: `Show current problems, the worst first, each with the command that helps. critical means
 that requests fail or data may be lost, warning that redundancy or balance is lower than
-configured, info that the cluster is already fixing it.
+configured, and info that nothing is urgent.
 
 Exit code 1 if something is critical.`,
 		Args: cobra.NoArgs,

@@ -45,7 +45,7 @@ and its members are the columns: this returns a table that was imported with --k
 that a spreadsheet would evaluate gets an apostrophe, which an import removes.
 
 Old versions are read, so the export must end within the setting history.`,
-		Example: "  quorate export > keys.jsonl\n  quorate export customers/ --file customers.csv --table --bom\n" +
+		Example: "  quorate export --file keys.jsonl\n  quorate export customers/ --file customers.csv --table --bom\n" +
 			"  quorate export config/shop/ --strip-prefix --format env",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

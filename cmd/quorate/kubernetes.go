@@ -87,8 +87,9 @@ func (f *clientFlags) shrink(cmd *cobra.Command, c *client.Client, set string, c
 		return err
 	}
 	if stay := len(nodes) - len(leaving); len(leaving) > 0 && stay < config.ReplicationFactor {
-		return fmt.Errorf("%d nodes would be left for %d replicas of each shard, so none is removed: first run 'quorate config set replication_factor=%d'",
-			stay, config.ReplicationFactor, max(stay, 1))
+		return fmt.Errorf("%d nodes would be left for %d replicas of each shard, so none is removed: "+
+			"keep more nodes, or lower the setting replication_factor, which tolerates fewer failures",
+			stay, config.ReplicationFactor)
 	}
 	operations := make([]client.Operation, len(leaving))
 	for i, id := range leaving {

@@ -31,7 +31,8 @@ as this node knew them: revoke again what was revoked shortly before the loss.
 
 The other nodes of the old cluster cannot join the new one with their data. To use such a
 machine again, delete its data directory, start it with --join and this node's peer
-address, and it joins as a new node. If several nodes are left, recover only one.
+address, and it joins as a new node. Before that, rescue any shard that only this machine
+holds: see docs/troubleshooting.md.
 
 The node must not run. If the command is cut off, run it again: it goes on. Run as
 root, it leaves all files to the user that owns the node's data.`,

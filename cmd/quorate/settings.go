@@ -234,7 +234,8 @@ GB for powers of 1000), durations s, m, h.
 					return err
 				}
 				if n := cfg.ReplicationFactor; change.ReplicationFactor != nil && n%2 == 0 {
-					fmt.Fprintf(cmd.ErrOrStderr(), "note: %d copies survive no more failures than %d: either loses its majority with %d failures\n", n, n-1, n/2)
+					fmt.Fprintf(cmd.ErrOrStderr(), "note: %d copies stay available through no more failures than %d; %d tolerate one more\n",
+						n, n-1, n+1)
 				}
 				return f.printConfig(cmd.OutOrStdout(), &cfg)
 			})

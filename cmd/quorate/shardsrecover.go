@@ -26,9 +26,9 @@ writes that had not reached the replica that is left are lost. That replica beco
 shard with the same keys, and the cluster adds copies. If the lost nodes do return, they
 delete what they have of the old shard.
 
-If no replica is left, --empty makes the shard anew, without keys. Then 'quorate restore'
-with '--existing keep', and '--at' with a time before the loss, brings back what a backup
-has of it.
+If no replica is left, --empty recreates the shard without keys. Then run 'quorate restore'
+with --existing keep, and --at with the VERSION of a backup from before the loss. Limit it
+with --prefix: it also brings back keys that were deleted from other shards since.
 
 If the meta shard has lost its majority, use 'quorate recover' on a stopped node.`,
 		Example: "  quorate shards recover\n  quorate shards recover 7 --accept-loss",

@@ -1,6 +1,7 @@
 # A nightly backup of all keys to a volume. The token may read all keys and change nothing:
 #
-#   quorate token create --role reader --name backup | tr -d '\n' | kubectl create secret generic quorate-backup --from-file=token=/dev/stdin
+#   token=$(quorate token create --role reader --name backup) &&
+#     printf %s "$token" | kubectl create secret generic quorate-backup --from-file=token=/dev/stdin
 #   kubectl apply -f deploy/kubernetes/backup.yaml
 #   kubectl create job --from=cronjob/quorate-backup first-backup
 #

@@ -1,6 +1,7 @@
 # Five Quorate nodes, each with its own volume.
 #
-#   quorate secret new | tr -d '\n' | kubectl create secret generic quorate --from-file=cluster-secret=/dev/stdin
+#   secret=$(quorate secret new) &&
+#     printf %s "$secret" | kubectl create secret generic quorate --from-file=cluster-secret=/dev/stdin
 #   kubectl apply -f deploy/kubernetes/quorate.yaml
 #   kubectl rollout status statefulset/quorate
 #   for i in 0 1 2 3 4; do kubectl exec quorate-$i -- /quorate token create --role admin --name me && break; done

@@ -117,7 +117,8 @@ func (r *restorer) planKeyspaces(ctx context.Context, c *client.Client, all []Ke
 		case same && existing[i].Stage == stageOpen && r.order.Existing == bulk.Keep: // an interrupted restore may have opened it
 			r.keyspacesKept++
 		case i >= 0 && (!same || existing[i].Stage != stageLoading):
-			return fmt.Errorf("the cluster has a keyspace %[1]s already: 'quorate keyspaces drop %[1]s' deletes it", k.Name)
+			return fmt.Errorf("the cluster has a keyspace %[1]s already: leave it out with --prefix, "+
+				"or delete it and all its keys with 'quorate keyspaces drop %[1]s'", k.Name)
 		default:
 			l.loader = &bulk.Loader{Client: c, Keyspace: k.Name}
 			if i >= 0 && !slices.Contains(loadingQuotas, existing[i].QuotaBytes) { // an operator may have raised it

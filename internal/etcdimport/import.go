@@ -35,7 +35,8 @@ type Imported struct {
 // Import creates a keyspace, fills it from a source and opens it. If it cannot be filled, it is dropped.
 func Import(ctx context.Context, s *Source, c *client.Client, name string, order client.KeyspaceOrder, p *bulk.Progress) (Imported, error) {
 	if _, err := c.Keyspace(ctx, name); err == nil {
-		return Imported{}, fmt.Errorf("keyspace %[1]s exists: 'quorate keyspaces drop %[1]s' deletes it", name)
+		return Imported{}, fmt.Errorf("keyspace %[1]s exists: choose another name, "+
+			"or delete it and all its keys with 'quorate keyspaces drop %[1]s'", name)
 	} else if !client.IsNotFound(err) {
 		return Imported{}, err
 	}

@@ -96,7 +96,7 @@ func (r *Request) NextChanges(req kv.WatchRequest, filter Filter, wait time.Dura
 		}
 	}
 	if got.Through == 0 {
-		return got, &kv.Error{Code: kv.CodeTimeout, Detail: "the watch could not begin in time; see quorate problems"}
+		return got, &kv.Error{Code: kv.CodeTimeout, Detail: "the watch could not begin in time; see 'quorate problems'"}
 	}
 	return got, nil
 }

@@ -41,6 +41,6 @@ func overloadProblems(node kv.NodeID, name string, o *admission.Overload) []kv.P
 	}
 	return []kv.Problem{{
 		Code: "overloaded", Severity: kv.SeverityWarning, Node: node, SinceMs: o.Since.UnixMilli(), Summary: summary,
-		Help: "slow that sender down or give its token a rate; otherwise add nodes, or " + lack.remedy,
+		Help: "slow that sender down or give it a new token with a --rate; otherwise add nodes, or " + lack.remedy,
 	}}
 }

@@ -47,8 +47,8 @@ var marks = []struct {
 var notText = map[string]string{
 	"PK\x03\x04":       "a workbook or a zip archive: save the sheet as CSV, or unpack the archive",
 	"\xd0\xcf\x11\xe0": "an Excel workbook: save the sheet as CSV",
-	"\x1f\x8b":         "compressed: use 'gzip -dc FILE | quorate import -'",
-	"\x28\xb5\x2f\xfd": "compressed: use 'zstd -dc FILE | quorate import -'",
+	"\x1f\x8b":         "compressed: unpack it with 'gzip -dk FILE', and import the result",
+	"\x28\xb5\x2f\xfd": "compressed: unpack it with 'zstd -d FILE', and import the result",
 }
 
 // text returns a reader of UTF-8 without a byte-order mark.

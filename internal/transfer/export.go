@@ -88,7 +88,8 @@ func eachItem(ctx context.Context, c *client.Client, r client.Range, page client
 			return nil
 		}
 		if page, err = bulk.Page(ctx, c, r, page.Next); client.CodeOf(err) == kv.CodeVersionTooOld {
-			return fmt.Errorf("the export took longer than the cluster keeps old versions: raise that time, as in 'quorate config set history=1h', and start again: %w", err)
+			return fmt.Errorf("the export took longer than the cluster keeps old versions: "+
+				"raise the setting history with 'quorate config set', and start again: %w", err)
 		} else if err != nil {
 			return err
 		}

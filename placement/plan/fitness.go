@@ -85,7 +85,7 @@ func (f *findings) slowDisks() {
 		}
 		f.add(kv.SeverityWarning, &metapb.Problem{Code: "disk-slow", Node: n.node.Id,
 			Summary: fmt.Sprintf("the disk of node %s is slow or hangs: a write has taken %s", n.node.Name, took.Round(10*time.Millisecond)),
-			Help:    "check that disk and what else uses it; other nodes lead meanwhile. If the disk is failing, remove the node",
+			Help:    "check that disk and what else uses it; other nodes lead meanwhile. If the disk is failing, add a node and remove this one",
 			Command: "quorate nodes remove " + n.node.Name})
 	}
 }

@@ -252,7 +252,7 @@ func (f *findings) cluster() {
 	if members < rf {
 		f.add(kv.SeverityWarning, &metapb.Problem{Code: "too-few-nodes",
 			Summary: fmt.Sprintf("each shard should have %d replicas, but the cluster has only %s", rf, countOf(members, "node", "nodes")),
-			Help:    fmt.Sprintf("add nodes, or ask for fewer replicas: quorate config set replication_factor=%d", max(1, members)), Command: f.joinCommand()})
+			Help:    "add nodes; a lower replication_factor would only hide this warning", Command: f.joinCommand()})
 	}
 	if rf%2 == 0 {
 		// One copy fewer would be as available, but would survive the loss of fewer disks.

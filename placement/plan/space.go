@@ -131,6 +131,7 @@ func (f *findings) disks() {
 		if history := report.GetDisk().GetHistory(); history > n.reserve/4 {
 			p.Help += fmt.Sprintf("; %d MiB of old versions are freed within %s, or sooner with a shorter history", history>>20, f.cfg.History)
 			if time.Duration(f.cfg.History) > time.Minute {
+				p.Help += "; set it back afterwards, because a backup must finish within it"
 				p.Command = "quorate config set history=1m"
 			}
 		}

@@ -8,7 +8,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One sync in a hundred on {{ $labels.instance }} takes more than {{ $value | humanizeDuration }}"
-          description: "Every write waits for a sync on a majority of disks. A slow disk should not lead: stop the node, or replace the disk."
+          description: "Every write waits for a sync on a majority of disks. A slow disk should not lead: drain the node, or replace the disk."
           command: quorate nodes
 
       - alert: QuorateLogStalled

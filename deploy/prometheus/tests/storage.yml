@@ -28,7 +28,7 @@ tests:
           - exp_labels: {severity: "warning", instance: "node2:7001"}
             exp_annotations:
               summary: "One sync in a hundred on node2:7001 takes more than 175ms"
-              description: "Every write waits for a sync on a majority of disks. A slow disk should not lead: stop the node, or replace the disk."
+              description: "Every write waits for a sync on a majority of disks. A slow disk should not lead: drain the node, or replace the disk."
               command: "quorate nodes"
 
   # A stall is told at once and forgotten after ten minutes.
