@@ -23,7 +23,7 @@ var meanings = [...]statusInfo{
 	kvpb.Status_STATUS_CONDITION_FAILED: {kv.CodeConditionFailed, kv.OutcomeNotApplied, true},
 	kvpb.Status_STATUS_WRONG_SHARD:      {kv.CodeWrongShard, kv.OutcomeNotApplied, false},
 	kvpb.Status_STATUS_CONFLICT:         {kv.CodeConflict, kv.OutcomeNotApplied, true},
-	// The shard has forgotten requests as old as this one (protocols.md rule 11: request ids
+	// The shard has forgotten requests as old as this one (protocols.md rule 11: write ids
 	// are remembered).
 	kvpb.Status_STATUS_REQUEST_TOO_OLD:  {kv.CodeOutcomeUnknown, kv.OutcomeUnknown, false},
 	kvpb.Status_STATUS_REQUEST_MISMATCH: {kv.CodeIdempotencyMismatch, kv.OutcomeNotApplied, true},

@@ -104,7 +104,7 @@ type requestApplier struct {
 }
 
 // remembered answers a command whose request id decides it: one that was applied
-// before, or may have been (protocols.md rule 11: request ids are remembered). Else it is not done.
+// before, or may have been (protocols.md rule 11: write ids are remembered). Else it is not done.
 func (a *requestApplier) remembered(r *kvpb.RequestID) (encoded []byte, done bool, err error) {
 	result, found, used, err := a.lookUpRequest(r)
 	switch {
