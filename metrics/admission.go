@@ -9,9 +9,9 @@ import (
 func admissionReadings() []reading[Snapshot] {
 	readings := []reading[Snapshot]{
 		gaugeOf("quorate_admission_limit",
-			"Work of the node's clients that may run at once, counted in small requests; forwarded work may be six times that.",
+			"Limit on concurrent client work, in units of one small request; forwarded work has a higher limit.",
 			func(s *Snapshot) float64 { return float64(s.Admission.Limit) }),
-		gaugeOf("quorate_admission_running", "Work that runs, counted in small requests.",
+		gaugeOf("quorate_admission_running", "Work in progress, in units of one small request.",
 			func(s *Snapshot) float64 { return float64(s.Admission.Running) }),
 		gaugeOf("quorate_admission_waiting", "Requests that wait for their turn.",
 			func(s *Snapshot) float64 { return float64(s.Admission.Waiting) }),
@@ -26,7 +26,7 @@ func admissionReadings() []reading[Snapshot] {
 			func(s *Snapshot) float64 { return asNumber(s.Admission.Overload != nil) }),
 		counterOf("quorate_admission_waited_total", "Requests that were admitted after a wait.",
 			func(s *Snapshot) float64 { return float64(s.Admission.Waited) }),
-		counterOf("quorate_admission_wait_seconds_total", "Time that those requests waited.",
+		counterOf("quorate_admission_wait_seconds_total", "Total queueing time of the requests that were admitted.",
 			func(s *Snapshot) float64 { return s.Admission.Wait.Seconds() }),
 	}
 	const refused = "quorate_admission_refused_total"

@@ -80,7 +80,7 @@ func newShards(r maker) *shards {
 		apply:         r.histogram("quorate_shard_apply_seconds", "Time that the state machine took for one batch of entries.", shardBuckets(), "shard"),
 		logWrite:      r.histogram("quorate_shard_log_write_seconds", "Time that one synced write to the replica's Raft log took.", shardBuckets(), "shard"),
 		readRound:     r.histogram("quorate_shard_read_round_seconds", "Time of one round of the read index.", shardBuckets(), "shard"),
-		persist:       r.histogram("quorate_shard_snapshot_seconds", "Time that taking a snapshot, which is flushing the state, took.", shardBuckets(), "shard"),
+		persist:       r.histogram("quorate_shard_snapshot_seconds", "Time to take a snapshot, which flushes the state.", shardBuckets(), "shard"),
 	}
 	s.table = newTable(shardsMax,
 		func(id kv.ShardID) *shard { return s.resolve(decimal(id)) },

@@ -155,7 +155,7 @@ func placementReadings() []reading[Placement] {
 	return []reading[Placement]{
 		gaugeOf("quorate_placement_operations", "Running operations.",
 			func(p *Placement) float64 { return float64(p.Operations) }),
-		gaugeOf("quorate_placement_shards_under_replicated", "Data shards with fewer living replicas than the replication factor.",
+		gaugeOf("quorate_placement_shards_under_replicated", "Data shards with fewer live replicas than the replication factor.",
 			func(p *Placement) float64 { return float64(p.UnderReplicated) }),
 		gaugeOf("quorate_placement_shards_without_leader", "Data shards without a reported leader.",
 			func(p *Placement) float64 { return float64(p.Leaderless) }),
@@ -206,7 +206,7 @@ func replicaReadings() []reading[Replica] {
 			func(r *Replica) float64 { return float64(r.Bytes) }),
 		gauge("quorate_shard_disk_bytes", "Estimated disk space of the replica here, after compression.",
 			func(r *Replica) float64 { return float64(r.DiskBytes) }),
-		gauge("quorate_shard_request_ids", "Request ids that the shard remembers.",
+		gauge("quorate_shard_request_ids", "Write ids that the shard remembers, to apply retries once.",
 			func(r *Replica) float64 { return float64(r.RequestIDs) }),
 		gauge("quorate_shard_frozen", "Whether the replica here is frozen for a merge and serves no requests.",
 			func(r *Replica) float64 { return asNumber(r.Frozen) }),

@@ -24,7 +24,7 @@ type txnKey struct {
 }
 
 func newTxnStats(r maker) *txnStats {
-	ended := r.counter("quorate_transactions_total", "Transactions over several shards that this node coordinated, by outcome and number of shards; 5 stands for more, too.", "outcome", "shards")
+	ended := r.counter("quorate_transactions_total", "Transactions over several shards that this node coordinated, by outcome and number of shards; 5 means five or more.", "outcome", "shards")
 	return &txnStats{
 		ended: newTable(namesMax,
 			func(k txnKey) prometheus.Counter { return ended.WithLabelValues(k.outcome, strconv.Itoa(k.shards)) },
@@ -51,7 +51,7 @@ func txnReadings() []reading[Snapshot] {
 	return []reading[Snapshot]{
 		gaugeOf("quorate_transaction_locks", "Keys that transactions over several shards have locked in the shards that this node leads.",
 			func(s *Snapshot) float64 { return float64(s.Locks.Count) }),
-		gaugeOf("quorate_transaction_oldest_lock_seconds", "Age of the oldest of these locks, 0 without one.",
+		gaugeOf("quorate_transaction_oldest_lock_seconds", "Age of the oldest transaction lock, 0 without one.",
 			func(s *Snapshot) float64 { return s.Locks.Oldest.Seconds() }),
 	}
 }

@@ -209,7 +209,7 @@ func (c *Control) noMetaLeader(err error) kv.Problem {
 			}
 		}
 	}
-	help := "nothing, if it is over in a few seconds"
+	help := "nothing, unless it lasts longer than a few seconds"
 	if len(at) > 0 {
 		help = "more than half of these nodes have to run and reach each other: " + strings.Join(at, ", ")
 	}

@@ -146,7 +146,7 @@ func upgradeProblem(level kv.Level, nodes []kv.NodeInfo) (kv.Problem, bool) {
 	}
 	return kv.Problem{Code: "upgrade-not-finalized", Severity: kv.SeverityInfo, Command: "quorate upgrade finalize",
 		Summary: fmt.Sprintf("all nodes know level %d, and the cluster is held at level %d", kv.LevelNewest, level),
-		Help:    "finalize the upgrade to use what is new; afterwards no node can go back"}, true
+		Help:    "finalize the upgrade to enable the new features; afterwards no node can go back"}, true
 }
 
 // someOf lists the first few names.

@@ -128,6 +128,6 @@ func (a *agent) foreignNodeProblem(ctx context.Context, member *metapb.Node) *me
 	}
 	return &metapb.Problem{Code: problemSecondCluster, Severity: string(kv.SeverityCritical), Node: member.Id,
 		Summary: fmt.Sprintf("a node of another cluster, %s, runs at the address of node %s (%s)", intro.ClusterId, member.Name, member.PeerAddress),
-		Help:    "stop it, move its data directory away, and start it with --join; or remove node " + member.Name + " if that cluster shall stay",
+		Help:    "stop it, move its data directory away, and start it with --join; or remove node " + member.Name + " to keep that cluster",
 		Command: "quorate serve --data-dir DIR --name " + member.Name + " --join " + a.opts.Self.PeerAddress}
 }

@@ -31,7 +31,7 @@ role reader on all keys.
 
 TARGET is a directory, https://host/path of a server with WebDAV, or s3://bucket/prefix.
 Buckets use the credentials of AWS's tools: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a
-profile, a web identity or the machine's role. Other stores than Amazon's need
+profile, a web identity or the machine's role. Stores other than Amazon's need
 AWS_ENDPOINT_URL. The password of https://user@host/path is in QUORATE_BACKUP_PASSWORD.
 
 --keep counts and removes only this cluster's backups. If the target has backups of
@@ -43,7 +43,7 @@ age-keygen makes. Only restore and a full verify need a private key.
 Old versions are read, so the backup must end within the setting history.
 
 With --follow, the command keeps running and also writes every change, so that any moment
-can be restored. When it is started again, it continues where it ended. If it was away for
+can be restored. When it is started again, it continues where it ended. If it was down for
 longer than the setting history, it begins again with all keys.`,
 		Example: "  quorate backup /srv/backup --keep 7\n  quorate backup /srv/backup --follow --keep 7d\n" +
 			"  quorate backup s3://bucket/prod --follow --recipients-file keys.txt\n  quorate backup verify /srv/backup\n  quorate restore /srv/backup",

@@ -94,7 +94,7 @@ func (f *benchFlags) addTo(cmd *cobra.Command, env lookupEnv) {
 	flags.StringVar(&f.cfg.KeyPrefix, "key-prefix", "", "prefix of all keys; it keeps them together, perhaps in one shard")
 	flags.Uint64Var(&f.cfg.Seed, "seed", 1, "random seed for keys and values")
 	flags.BoolVar(&f.shardsAware, "shards-aware", false,
-		"send each operation to its shard's leader (default: soon to a near node with the key, which need not be an --endpoint)")
+		"send each operation to its shard's leader (default: to a nearby replica, which need not be an --endpoint)")
 	flags.BoolVar(&f.retry, "retry", false, "let the client retry; otherwise each failure counts")
 	flags.Bool("net-http", false, "")
 	deprecate(flags, "net-http", "it has no effect")

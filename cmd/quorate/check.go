@@ -23,7 +23,7 @@ func checkCommand(env lookupEnv) *cobra.Command {
 		Use:   "check",
 		Short: "Check stored data for damage",
 		Long: `Make every node read its stored data and check the checksums, and compare the replicas of each
-shard. Damaged replicas are rebuilt from whole ones. Nodes do the same by themselves once a day, slowly.
+shard. Damaged replicas are rebuilt from intact ones. Nodes do the same by themselves once a day, slowly.
 
 Exit code 1 if damage was found, or something could not be checked. If the command is interrupted, the
 check continues.`,

@@ -109,9 +109,9 @@ func leasesRenewCommand(env lookupEnv) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "renew KEYSPACE ID",
 		Short: "Begin the TTL of a lease again",
-		Long: `Begin the TTL of a lease again. Exit code 3 if the lease has expired or was revoked.
+		Long: `Restart the TTL of a lease. Exit code 3 if the lease has expired or was revoked.
 
---keep-alive goes on through an outage, during which the cluster spares its leases. A note
+--keep-alive keeps trying through an outage of the cluster, which leases survive. A note
 on standard error says when no renewal has succeeded for nearly the whole TTL.`,
 	}
 	keep := cmd.Flags().Bool("keep-alive", false, "renew it until the command is interrupted or the lease is lost")

@@ -26,7 +26,7 @@ Use it only when more than half of the nodes that held some data, or the cluster
 state, are lost for good. Otherwise start the nodes again: nothing is lost then.
 
 Writes that had not reached this node are lost. Shards of which it holds no replica are
-made anew, empty. The command prints what each shard may lack. Tokens and settings stay
+recreated empty. The command prints what each shard may lack. Tokens and settings stay
 as this node knew them: revoke again what was revoked shortly before the loss.
 
 The other nodes of the old cluster cannot join the new one with their data. To use such a
@@ -34,7 +34,7 @@ machine again, delete its data directory, start it with --join and this node's p
 address, and it joins as a new node. Before that, rescue any shard that only this machine
 holds: see docs/troubleshooting.md.
 
-The node must not run. If the command is cut off, run it again: it goes on. Run as
+Stop the node first. If the command is interrupted, run it again. Run as
 root, it leaves all files to the user that owns the node's data.`,
 		Example: "  quorate recover --data-dir /var/lib/quorate\n  quorate serve --data-dir /var/lib/quorate …",
 		Args:    cobra.NoArgs,

@@ -29,7 +29,7 @@ func (t *EarlyTurn) End() { t.ticket.Leave(false) }
 // Crowded reports whether requests of this node's clients wait for their turn.
 func (g *Gateway) Crowded() bool { return g.opts.Queue.Crowded() }
 
-// starvedFrom is the delay of the scheduler from which a node has no time for courtesies.
+// starvedFrom is the delay of the scheduler from which a node no longer reads the bodies of refused requests.
 const starvedFrom = 50 * time.Millisecond
 
 // Starved reports whether the node is so short of CPU time that it should not read the bodies of refused requests.

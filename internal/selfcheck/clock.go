@@ -124,7 +124,7 @@ func (c *trustedClock) problem() *kv.Problem {
 	p := &kv.Problem{Code: "clock-jumped", Severity: kv.SeverityWarning, SinceMs: now.Add(-at.Sub(j.began)).UnixMilli(),
 		Summary: fmt.Sprintf("its clock has jumped %s %s; the node keeps the earlier time for another %s",
 			j.by.Abs().Round(time.Second), direction, (jumpPatience - at.Sub(j.began)).Round(time.Second)),
-		Help: "nothing, if the new time is right; else correct the clock now, and do not restart the node before"}
+		Help: "nothing, if the new time is right; otherwise correct the clock now, before any restart of the node"}
 	if !c.suspended {
 		p.Severity, p.Help = kv.SeverityInfo, "check that machine's time servers"
 		p.Summary = fmt.Sprintf("its clock jumped %s %s for %s; the node did not follow it",

@@ -120,7 +120,7 @@ func (rp *repairer) problem() *kv.Problem {
 			Summary: "damage cannot be removed from its database yet: " + engine.Brief(rp.stuck).Error(), Help: "check the node's disk, and start the nodes that are down"}
 	case rp.repairs > 0 && time.Since(rp.repaired) <= repairReported:
 		return &kv.Problem{Code: "disk-damaged", Severity: kv.SeverityInfo, SinceMs: rp.repaired.UnixMilli(),
-			Summary: fmt.Sprintf("damaged replicas are whole again (%d); the latest damage: %v", rp.repairs, rp.cause),
+			Summary: fmt.Sprintf("damaged replicas were repaired (%d); the latest damage: %v", rp.repairs, rp.cause),
 			Help:    "check the node's disk, and replace it if this happens again", Command: "quorate check"}
 	}
 	return nil
@@ -148,5 +148,5 @@ func (rp *repairer) splitProblem() *kv.Problem {
 	shards := slices.Sorted(maps.Keys(rp.split))
 	return &kv.Problem{Code: "replicas-differ", Severity: kv.SeverityCritical, Shard: shards[0], Command: "quorate check",
 		Summary: fmt.Sprintf("its check found replicas that differ, and no majority that agrees, in shards %v", shards),
-		Help:    "start the nodes that are down, and check again; if that does not decide it, restore a backup"}
+		Help:    "start the nodes that are down, and check again; if there is still no majority, restore a backup"}
 }

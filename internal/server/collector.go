@@ -7,7 +7,7 @@ import (
 )
 
 // collector trades memory for CPU time while a node is short of the latter. Each garbage collection scans the
-// stacks of all connections, and with thousands of them that takes a third of a small machine.
+// stacks of all connections, and with thousands of them that cost is significant.
 type collector struct {
 	extra uint64 // bytes of garbage that may then accumulate in addition
 

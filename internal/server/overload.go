@@ -11,7 +11,7 @@ import (
 var lacks = map[admission.Lack]struct{ what, remedy string }{
 	admission.LackCPU:   {"it lacks CPU time", "give the node more processors"},
 	admission.LackLog:   {"its disks or links cannot write the logs any faster", "use faster disks or links"},
-	admission.LackPeers: {"the nodes that it forwards requests to have no room", "see what those nodes lack"},
+	admission.LackPeers: {"the nodes that it forwards requests to are overloaded", "see the problems of those nodes"},
 }
 
 // Queue returns the node's admission queue.
@@ -37,7 +37,7 @@ func overloadProblems(node kv.NodeID, name string, o *admission.Overload) []kv.P
 	add("keyspace %q", o.Keyspace)
 	add("address %s", o.Address)
 	if len(senders) > 0 {
-		summary += "; the greatest senders are " + strings.Join(senders, ", ")
+		summary += "; the top senders are " + strings.Join(senders, ", ")
 	}
 	return []kv.Problem{{
 		Code: "overloaded", Severity: kv.SeverityWarning, Node: node, SinceMs: o.Since.UnixMilli(), Summary: summary,

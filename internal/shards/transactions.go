@@ -88,7 +88,7 @@ func stuckTransaction(r *raftnode.Replica, m Machine, lookup func([]byte) (*kvpb
 		return nil
 	}
 	p := &kv.Problem{Code: "transaction-stuck", Severity: kv.SeverityWarning, Shard: m.Shard(), SinceMs: locked.Millis(),
-		Summary: "a transaction over several shards has locked keys, and its outcome cannot be found out",
+		Summary: "a transaction over several shards has locked keys, and its outcome cannot be determined",
 		Help:    "requests for these keys wait; see which nodes are down", Command: "quorate nodes"}
 	if locks, err := m.Locks(1); err == nil && len(locks) > 0 {
 		if d, ok := lookup(locks[0].Anchor); ok {

@@ -2,5 +2,5 @@
 //
 // Package net treats each system call as one that may block. The runtime wakes its monitor thread for that,
 // which then polls every 20 µs and passes the caller's processor to another thread. On a machine that is short
-// of CPU time, this takes a tenth of it. But Go's sockets never block, so small transfers can skip all that.
+// of CPU time, that cost is significant. But Go's sockets never block, so small transfers can skip all that.
 package socket

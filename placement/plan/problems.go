@@ -236,7 +236,7 @@ func (f *findings) leavingNodes() {
 			explainRemoval(f.in, op)
 			f.add(kv.SeverityInfo, &metapb.Problem{Code: "node-removing", Node: n.node.Id, SinceMs: op.StartedMs,
 				Summary: fmt.Sprintf("node %s is being removed: %s", n.node.Name, op.Detail),
-				Help:    "nothing, unless it shall stay", Command: fmt.Sprintf("quorate operations cancel %d", op.Id)})
+				Help:    "to keep the node, cancel its removal", Command: fmt.Sprintf("quorate operations cancel %d", op.Id)})
 		}
 	}
 }

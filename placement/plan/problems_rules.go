@@ -106,7 +106,7 @@ func (f *findings) leadersAway(r *ruleView, shards []*shardView) {
 	case node.node.State != metapb.NodeState_NODE_ACTIVE:
 		cause, help = "is "+meta.StateWord(node.node.State), "nothing, if that is intended"
 	case node.full() || !f.hasFastDisk(node):
-		cause, help = "has a full or slow disk", "see to that disk"
+		cause, help = "has a full or slow disk", "check that disk"
 	}
 	f.add(kv.SeverityWarning, &metapb.Problem{Code: "leader-away", Shard: single(away), Node: node.node.Id,
 		Summary: fmt.Sprintf("rule %s: %s led from outside %s: node %s %s", r.record.Name, countOf(len(away), "shard is", "shards are"),

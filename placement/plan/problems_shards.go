@@ -70,7 +70,7 @@ func (f *findings) checkShards() {
 		if shards := g.empty[n.node.Id]; len(shards) > 0 {
 			f.add(kv.SeverityWarning, &metapb.Problem{Code: "replica-empty", Node: n.node.Id, Shard: single(shards),
 				Summary: fmt.Sprintf("node %s has no data yet for its replica of %s", n.node.Name, shardNames(shards)),
-				Help:    "nothing, if it is over in minutes: the leader of each shard sends the data"})
+				Help:    "nothing, unless it lasts many minutes: the leader of each shard sends the data"})
 		}
 	}
 	if len(g.repaired) > 0 {

@@ -91,7 +91,7 @@ func Remains(in *Input, shard kv.ShardID) (*metapb.Remains, error) {
 	case !unserved:
 		return refuse(kv.CodeConflict, "has a leader and needs no recovery")
 	case left > r.voters/2:
-		return refuse(kv.CodeConflict, "has %d of its %d replicas and goes on by itself", left, r.voters)
+		return refuse(kv.CodeConflict, "has %d of its %d replicas and needs no recovery", left, r.voters)
 	case !r.majorityLost():
 		return refuse(kv.CodeConflict, "lost its majority less than %s ago: bring the nodes back, or try again later", recoverAfter)
 	}
@@ -115,7 +115,7 @@ func RecoverShard(in *Input, shard kv.ShardID, empty bool) (*metapb.Command, err
 	case node != 0 && empty:
 		return refuse(" has a replica left: recover it from that one, without empty")
 	case node == 0 && !empty:
-		return refuse(" has no replica left: it can only be made anew, empty")
+		return refuse(" has no replica left: it can only be recreated empty")
 	case empty:
 		v := newClusterView(in)
 		target := v.pick(v.shard(uint64(shard)), nil)
