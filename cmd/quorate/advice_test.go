@@ -14,9 +14,9 @@ import (
 
 var (
 	// advicePattern matches a command in a message, or the command of a problem or an alert.
-	advicePattern = regexp.MustCompile(`'quorate ([^'"\n]+)'|[Cc]ommand(?::| =) (?:fmt\.Sprintf?\()?"?quorate ([^"\n]+)`)
+	advicePattern = regexp.MustCompile(`'quorate ([a-z][^'"\n]*)'|[Cc]ommand(?::| =) (?:fmt\.Sprintf?\()?"?quorate ([^"\n]+)`)
 	// operandPattern matches the parts of a command that are filled in at run time.
-	operandPattern = regexp.MustCompile(`%(?:\[\d\])?[sdv]|" \+ [\w.]+ \+ "|\bSIZE\b`)
+	operandPattern = regexp.MustCompile(`%(?:\[\d\])?[sdv]|" \+ [\w.]+ \+ "|\{\{ \S+ \}\}|\bSIZE\b`)
 )
 
 // advisedCommands returns the arguments of the commands that a source file advises.

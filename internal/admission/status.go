@@ -64,7 +64,7 @@ type Overload struct {
 	Since   time.Time
 	Refused uint64 // since then
 	Lack    Lack
-	// The top senders, by the cost of their requests that have waited.
+	// The greatest senders, by the cost of their requests that have waited.
 	Token, Keyspace, Address Share
 }
 
