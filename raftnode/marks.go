@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -241,9 +242,5 @@ func (m *marks) write(path string, data []byte) error {
 	if err = errors.Join(err, f.Close()); err != nil || !created {
 		return err
 	}
-	dir, err := m.fs.OpenDir(m.dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return pebbleutil.SyncDir(m.fs, m.dir)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -53,7 +54,7 @@ func (f *snapshotFiles) open() error {
 	above := f.dir
 	for range 3 {
 		above = f.fs.PathDir(above)
-		if err := f.syncDir(above); err != nil {
+		if err := pebbleutil.SyncDir(f.fs, above); err != nil {
 			return err
 		}
 	}
@@ -104,7 +105,7 @@ func (f *snapshotFiles) write(image Image) error {
 	if err := f.fs.Rename(temporary, f.path(name)); err != nil {
 		return err
 	}
-	if err := f.syncDir(f.dir); err != nil {
+	if err := pebbleutil.SyncDir(f.fs, f.dir); err != nil {
 		return err
 	}
 	return f.prune()
@@ -144,14 +145,6 @@ type fileWriter struct {
 func (w *fileWriter) Write(p []byte) (int, error) {
 	w.buf = append(w.buf[:0], p...)
 	return w.file.Write(w.buf)
-}
-
-func (f *snapshotFiles) syncDir(name string) error {
-	dir, err := f.fs.OpenDir(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // prune removes all but the newest snapshots.

@@ -5,13 +5,15 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 )
 
 // A snapshot that replaced a part of the log must survive a crash, and so must its parent
 // directories.
 func TestSnapshotFileSurvivesACrash(t *testing.T) {
 	fs := vfs.NewCrashableMem()
-	if err := errors.Join(fs.MkdirAll("data", 0o755), (&snapshotFiles{fs: fs}).syncDir("")); err != nil {
+	if err := errors.Join(fs.MkdirAll("data", 0o755), pebbleutil.SyncDir(fs, "")); err != nil {
 		t.Fatal(err) // the data directory is the caller's
 	}
 	const dir = "data/raft/snapshots/1-1"

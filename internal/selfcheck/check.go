@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/quorate-db/quorate/internal/pebblecheck"
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode"
 	"github.com/quorate-db/quorate/raftnode/peer"
@@ -176,7 +176,7 @@ func (p pass) files() {
 		p.found("%s: %v", d.File, d.Err)
 	}
 	fsys, dir := p.node.FS, p.node.Dir
-	if err := pebblecheck.Metadata(fsys, fsys.PathJoin(dir, storeDir, "engine")); err != nil {
+	if err := pebbleutil.CheckMetadata(fsys, fsys.PathJoin(dir, storeDir, "engine")); err != nil {
 		p.found("%v", engine.Brief(err))
 	}
 	if err := p.node.CheckFiles(); err != nil {

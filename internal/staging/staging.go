@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -122,20 +123,12 @@ func (d Dir) Save(shard kv.ShardID, c Checkpoint) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = d.sync() // the tables are found before the checkpoint is
+		err = pebbleutil.SyncDir(d.FS, d.Path) // the tables are found before the checkpoint is
 	}
 	if err != nil {
 		return errors.Join(err, d.FS.Remove(path+".tmp"))
 	}
 	return d.FS.Rename(path+".tmp", path)
-}
-
-func (d Dir) sync() error {
-	dir, err := d.FS.OpenDir(d.Path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // Load returns a shard's checkpoint. One that cannot be read counts as missing: the transfer then
@@ -162,7 +155,7 @@ func (d Dir) Release(shard kv.ShardID) error {
 	case err != nil:
 		return err
 	}
-	return d.sync()
+	return pebbleutil.SyncDir(d.FS, d.Path)
 }
 
 // Discard removes a shard's checkpoint and its tables.

@@ -14,6 +14,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -108,7 +109,7 @@ func createBolt(dir string) error {
 	if err := os.Rename(temp, filepath.Join(dir, boltFile)); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(vfs.Default, dir), syncDir(vfs.Default, filepath.Dir(dir)))
+	return errors.Join(pebbleutil.SyncDir(vfs.Default, dir), pebbleutil.SyncDir(vfs.Default, filepath.Dir(dir)))
 }
 
 // RemoveBolt deletes the files that OpenBolt created in a directory, and the directory if it is
@@ -125,10 +126,10 @@ func RemoveBolt(dir string) error {
 	}
 	if err == nil && len(entries) == 0 {
 		if err = os.Remove(dir); err == nil {
-			err = syncDir(vfs.Default, filepath.Dir(dir))
+			err = pebbleutil.SyncDir(vfs.Default, filepath.Dir(dir))
 		}
 	} else if err == nil {
-		err = syncDir(vfs.Default, dir)
+		err = pebbleutil.SyncDir(vfs.Default, dir)
 	}
 	if err != nil {
 		return boltError("remove", err)

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -61,5 +62,5 @@ func SetBoltAside(dir string) error {
 	if err := os.Rename(filepath.Join(dir, boltFile), filepath.Join(dir, boltDamaged)); err != nil {
 		return boltError("put aside", err)
 	}
-	return syncDir(vfs.Default, dir)
+	return pebbleutil.SyncDir(vfs.Default, dir)
 }

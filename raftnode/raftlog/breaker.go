@@ -5,12 +5,14 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 )
 
 // breaker stops all changes to a database whose disk has failed. Pebble does not handle such
 // failures safely. It reports a failed commit through Logger.Fatalf, and acknowledges the
 // commit if that returns. It panics with its locks unbalanced if it cannot create a new
-// write-ahead log. It retries a failed flush immediately and forever.
+// write-ahead log.
 //
 // So the breaker hides fatal failures from Pebble. When one happens, the breaker trips:
 //
@@ -30,8 +32,6 @@ type breaker struct {
 	mu       sync.Mutex
 	cause    error
 	isClosed bool
-	failing  bool      // the last flush or compaction failed
-	logged   time.Time // when such a failure was last logged
 }
 
 func newBreaker(onSync func(time.Duration)) *breaker {
@@ -70,45 +70,8 @@ func (b *breaker) close() {
 	}
 }
 
-// Pebble retries failed background work without a pause. pauseTime is the delay after a failed
-// operation, retryPause the delay before a new table is written after a failed flush or
-// compaction.
-const (
-	pauseTime  = 100 * time.Millisecond
-	retryPause = time.Second
-	// failureLogEvery is how often a failure that lasts is logged.
-	failureLogEvery = time.Minute
-)
-
-// workEnded records the end of a flush or compaction; workFailed follows if it failed.
-func (b *breaker) workEnded() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.failing = false
-}
-
-// workFailed records that a flush or compaction failed, and reports whether to log it.
-func (b *breaker) workFailed() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.failing = true
-	now := time.Now()
-	if now.Sub(b.logged) < failureLogEvery {
-		return false
-	}
-	b.logged = now
-	return true
-}
-
-// beforeTable delays the creation of a table after a failure. Pebble holds no lock there.
-func (b *breaker) beforeTable() {
-	b.mu.Lock()
-	failing := b.failing
-	b.mu.Unlock()
-	if failing {
-		b.pause(retryPause)
-	}
-}
+// pauseTime is the delay after a file could not be opened, which Pebble tries again at once.
+const pauseTime = 100 * time.Millisecond
 
 func (b *breaker) pause(d time.Duration) {
 	timer := time.NewTimer(d)
@@ -119,8 +82,6 @@ func (b *breaker) pause(d time.Duration) {
 	}
 }
 
-const markerPrefix = "marker."
-
 // role is the purpose of one of Pebble's files, derived from its name.
 type role struct {
 	wal   bool
@@ -129,7 +90,7 @@ type role struct {
 
 func roleOf(base string) role {
 	wal := strings.HasSuffix(base, ".log")
-	return role{wal: wal, vital: wal || strings.HasPrefix(base, "MANIFEST") || strings.HasPrefix(base, markerPrefix)}
+	return role{wal: wal, vital: wal || strings.HasPrefix(base, "MANIFEST") || strings.HasPrefix(base, pebbleutil.MarkerPrefix)}
 }
 
 // change runs one change to the disk, or skips it if the breaker has tripped. If fatal is set, a

@@ -1,10 +1,8 @@
 package raftlog
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -44,30 +42,9 @@ func (fs breakerFS) file(what, name string, open func() (vfs.File, error)) (vfs.
 	return f, nil
 }
 
-// Create creates a file. Pebble creates a marker, which names the current MANIFEST, right after
-// that MANIFEST, and then syncs their directory once for both. A file system that reorders
-// names could lose the MANIFEST and keep the marker, and the database could not be opened
-// again. So a MANIFEST's name is made durable first.
+// Create creates a file.
 func (fs breakerFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if strings.HasSuffix(name, ".sst") {
-		fs.breaker.beforeTable()
-	}
-	return fs.file("create", name, func() (vfs.File, error) {
-		if strings.HasPrefix(fs.PathBase(name), markerPrefix) {
-			if err := syncDir(fs.FS, fs.PathDir(name)); err != nil {
-				return nil, err
-			}
-		}
-		return fs.FS.Create(name, c)
-	})
-}
-
-func syncDir(fs vfs.FS, name string) error {
-	dir, err := fs.OpenDir(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return fs.file("create", name, func() (vfs.File, error) { return fs.FS.Create(name, c) })
 }
 
 // OpenReadWrite opens a file for writing.

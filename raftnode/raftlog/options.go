@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-db/quorate/internal/pebblepace"
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 )
 
 // Options configures a Shared. The zero value is valid.
@@ -80,9 +80,9 @@ func (o Options) withDefaults() Options {
 // has the tail), and deleted by range from the front. So tables stay in level 0, where each is a
 // layer, until most of their entries are deleted and Reclaim copies the rest. damaged is called when
 // Pebble has met a bad block.
-func (o Options) pebbleOptions(fs vfs.FS, f *breaker, damaged func()) *pebble.Options {
+func (o Options) pebbleOptions(fs vfs.FS, f *breaker, brake *pebbleutil.Brake, damaged func()) *pebble.Options {
 	p := &pebble.Options{
-		FS:     breakerFS{FS: fs, breaker: f},
+		FS:     breakerFS{FS: pebbleutil.OrderMarkers(fs), breaker: f},
 		Logger: &bridge{logger: o.Logger, breaker: f},
 		// FormatWALSyncChunks distinguishes a bit flip in the synced part of the write-ahead
 		// log from its end. Table format 6 adds checksums to the footers of tables.
@@ -102,14 +102,10 @@ func (o Options) pebbleOptions(fs vfs.FS, f *breaker, damaged func()) *pebble.Op
 	logger := o.Logger
 	p.EventListener = &pebble.EventListener{
 		BackgroundError: func(err error) {
-			if pebblepace.Unreadable(err) {
+			if pebbleutil.Unreadable(err) {
 				damaged()
-			} else if f.workFailed() {
-				logger.Error("raft log: a flush or compaction failed; retrying until it succeeds", "err", err.Error()) // without its stack trace
 			}
 		},
-		FlushEnd:      func(pebble.FlushInfo) { f.workEnded() },
-		CompactionEnd: func(pebble.CompactionInfo) { f.workEnded() },
 		// The default is Fatalf. Here only the read of the bad block fails, and shards with
 		// good blocks continue.
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
@@ -121,7 +117,7 @@ func (o Options) pebbleOptions(fs vfs.FS, f *breaker, damaged func()) *pebble.Op
 		},
 		WriteStallEnd: func() { logger.Warn("raft log: writes continue") },
 	}
-	pebblepace.Apply(p)
+	brake.Install(p)
 	p.EnsureDefaults()
 	return p
 }

@@ -30,7 +30,7 @@ func (s *Shared) Reclaim(ctx context.Context, liveBytes int64) error {
 		}
 		liveBytes = max(liveBytes-inSegments, 0)
 	}
-	if s.breaker.workFails() { // Pebble retries, and another flush would only queue up
+	if s.brake.WorkFails() { // Pebble retries, and another flush would only queue up
 		return nil
 	}
 	if s.db.Metrics().Total().TablesSize < 2*liveBytes+reclaimBytesMin {
@@ -40,13 +40,6 @@ func (s *Shared) Reclaim(ctx context.Context, liveBytes int64) error {
 		return kv.Errorf(codeOf(err), kv.OutcomeNone, "raft log: compact: %w", err)
 	}
 	return nil
-}
-
-// workFails reports whether the last flush or compaction failed, and not because of damage.
-func (f *breaker) workFails() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.failing
 }
 
 // Bytes estimates the size of the entries that are in tables or segments. Right after the store was

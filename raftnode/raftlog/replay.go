@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -38,7 +39,7 @@ func (s *Shared) UseSegments() error {
 	// The segment that Pebble names always exists, so that its loss is noticed.
 	f, err := l.fs.Create(l.path(1), vfs.WriteCategoryUnspecified)
 	if err == nil {
-		err = errors.Join(f.Close(), syncDir(l.fs, l.dir))
+		err = errors.Join(f.Close(), pebbleutil.SyncDir(l.fs, l.dir))
 	}
 	b, key := s.db.NewBatch(), []byte{tagFormat}
 	err = errors.Join(err, b.Set(key, sealValue(key, []byte{layoutSegments}), nil), setNumbers(b, tagSegments, 1, l.salt), setNumbers(b, tagApplied, 0))
@@ -254,7 +255,7 @@ func (s *Shared) commitCheckpoint(b *pebble.Batch) error {
 	if err := s.finish(s.db.Apply(b, pebble.Sync)); err != nil {
 		return err // Pebble may still hold the batch, so it is not closed
 	}
-	if !s.breaker.workFails() { // or the flush would only queue up
+	if !s.brake.WorkFails() { // or the flush would only queue up
 		_, _ = s.db.AsyncFlush() // only an early start: the memtable is flushed when it is full, too
 	}
 	return b.Close()

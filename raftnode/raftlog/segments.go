@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-db/quorate/internal/pebblepace"
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -170,7 +170,7 @@ func (l *segments) rotate() (err error) {
 		l.file, err = l.fs.OpenReadWrite(l.path(next.number), vfs.WriteCategoryUnspecified)
 	}
 	if err == nil {
-		err = syncDir(l.fs, l.dir)
+		err = pebbleutil.SyncDir(l.fs, l.dir)
 	}
 	if err = errors.Join(err, l.breaker.err()); err != nil {
 		return err
@@ -270,7 +270,7 @@ func (l *segments) read(p place) ([]byte, error) {
 
 // asDamage marks the error of a read as kv.CodeCorrupt if a file is missing, too short or unreadable.
 func asDamage(err error) error {
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || pebblepace.Unreadable(err) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || pebbleutil.Unreadable(err) {
 		return kv.Errorf(kv.CodeCorrupt, kv.OutcomeNone, "%w", err)
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -29,6 +30,7 @@ type Shared struct {
 	dir     string
 	db      *pebble.DB
 	breaker *breaker
+	brake   *pebbleutil.Brake
 	cache   *entryCache
 
 	segments atomic.Pointer[segments] // nil with layoutTables
@@ -82,7 +84,8 @@ func OpenShared(fs vfs.FS, dir string, opts Options) (*Shared, error) {
 }
 
 func (s *Shared) openPebble(fs vfs.FS, dir string) (*pebble.DB, error) {
-	s.tables.opts = s.opts.pebbleOptions(fs, s.breaker, func() { s.tables.damaged.Store(true) })
+	s.brake = pebbleutil.NewBrake(s.opts.Logger, "raft log: ")
+	s.tables.opts = s.opts.pebbleOptions(fs, s.breaker, s.brake, func() { s.tables.damaged.Store(true) })
 	db, err := pebble.Open(dir, s.tables.opts)
 	if cause := s.breaker.err(); cause != nil {
 		s.breaker.close()

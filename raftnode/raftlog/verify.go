@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/sstable"
 
-	"github.com/quorate-db/quorate/internal/pebblecheck"
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -41,7 +41,7 @@ func (s *Shared) Verify(ctx context.Context, pace func(bytes int) error) (damage
 			}
 		}
 	}
-	if err := pebblecheck.Metadata(s.fs, s.dir); err != nil {
+	if err := pebbleutil.CheckMetadata(s.fs, s.dir); err != nil {
 		damage = append(damage, err)
 	}
 	return damage, nil
@@ -49,7 +49,7 @@ func (s *Shared) Verify(ctx context.Context, pace func(bytes int) error) (damage
 
 // flush writes Pebble's memtables to tables. Pebble's own call would wait for ever on a full disk.
 func (s *Shared) flush(ctx context.Context) error {
-	if s.breaker.workFails() {
+	if s.brake.WorkFails() {
 		return errors.New("raft log: its tables cannot be written")
 	}
 	done, err := s.db.AsyncFlush()
@@ -67,13 +67,13 @@ func (s *Shared) flush(ctx context.Context) error {
 }
 
 func (s *Shared) verifyTables(pace func(bytes int) error) (damage []error, err error) {
-	tables, err := pebblecheck.Tables(s.db, s.fs, s.dir)
+	tables, err := pebbleutil.Tables(s.db, s.fs, s.dir)
 	if err != nil {
 		return nil, err
 	}
 	for _, path := range slices.Sorted(maps.Keys(tables)) {
 		var stopped error
-		err := pebblecheck.ReadTable(s.tables.opts, path, func(n int) error { stopped = pace(n); return stopped }, (*sstable.Reader).ValidateBlockChecksums)
+		err := pebbleutil.ReadTable(s.tables.opts, path, func(n int) error { stopped = pace(n); return stopped }, (*sstable.Reader).ValidateBlockChecksums)
 		if stopped != nil {
 			return damage, stopped
 		}
@@ -83,7 +83,7 @@ func (s *Shared) verifyTables(pace func(bytes int) error) (damage []error, err e
 		if kv.CodeOf(asDamage(err)) != kv.CodeCorrupt {
 			return damage, err
 		}
-		if now, _ := pebblecheck.Tables(s.db, s.fs, s.dir); now[path] != nil { // else a compaction has removed it
+		if now, _ := pebbleutil.Tables(s.db, s.fs, s.dir); now[path] != nil { // else a compaction has removed it
 			s.tables.damaged.Store(true)
 			damage = append(damage, fmt.Errorf("%s: %w", path, err))
 		}

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/quorate-db/quorate/internal/pebblepace"
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 )
 
 // backlog makes commits wait while level 0 has l0Max layers. Pebble's own limit would also apply while
@@ -23,7 +23,7 @@ type backlog struct {
 
 // compactionEnded is called under Pebble's lock.
 func (b *backlog) compactionEnded(err error) {
-	futile := pebblepace.Unreadable(err)
+	futile := pebbleutil.Unreadable(err)
 	if b.futile.Store(futile); futile {
 		b.failed.Store(true)
 	}
@@ -57,13 +57,13 @@ func (e *pebbleEngine) awaitCompactions() {
 			break
 		}
 		if !waited && b.stalled.CompareAndSwap(false, true) {
-			e.pace.log.Warn("writes stall", "reason", "level 0 is full")
+			e.log.Warn("writes stall", "reason", "level 0 is full")
 		}
 		waited = true
 		<-ended
 	}
 	if waited && b.stalled.CompareAndSwap(true, false) {
-		e.pace.log.Info("writes continue")
+		e.log.Info("writes continue")
 	}
 }
 

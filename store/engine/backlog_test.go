@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/internal/testing/faultfs"
 )
 
@@ -75,7 +76,7 @@ type gatedCompactions struct {
 }
 
 func (g gatedCompactions) Create(name string, category vfs.DiskWriteCategory) (File, error) {
-	if category != categoryFlush {
+	if category != pebbleutil.CategoryFlush {
 		_ = g.gate.Before(faultfs.Op{Path: name}) // never fails
 	}
 	return g.FS.Create(name, category)

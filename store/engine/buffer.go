@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 )
 
 // tableBufferBytes is how much of a table is written at once. Pebble makes a system call for every
@@ -17,7 +19,7 @@ type bufferedFS struct{ FS }
 
 func (f bufferedFS) Create(name string, category vfs.DiskWriteCategory) (File, error) {
 	file, err := f.FS.Create(name, category)
-	if err != nil || !holdsData(name) {
+	if err != nil || !pebbleutil.HoldsData(name) {
 		return file, err
 	}
 	return bufferedFile{file, bufio.NewWriterSize(file, tableBufferBytes)}, nil

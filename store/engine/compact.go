@@ -32,7 +32,7 @@ func (e *pebbleEngine) Compact(ctx context.Context, start, end []byte) error {
 	}
 	bounds, err := e.slices(start, end)
 	for i := 1; i < len(bounds) && err == nil; i++ {
-		if e.pace.flushFails() {
+		if e.brake.FlushFails() {
 			return errFlushFailed
 		}
 		err = e.db.Compact(ctx, bounds[i-1], bounds[i], false)

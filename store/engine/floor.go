@@ -2,24 +2,15 @@ package engine
 
 import (
 	"io/fs"
-	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 )
 
-const (
-	// categoryFlush is how Pebble marks the files that a flush creates.
-	categoryFlush vfs.DiskWriteCategory = "pebble-memtable-flush"
-	// floorCheckBytes is after how many bytes of a file the free space is read again.
-	floorCheckBytes = 256 << 10
-)
-
-// holdsData reports whether a file of Pebble's is a table or holds the large values of tables. Pebble
-// writes such a file again if that fails.
-func holdsData(name string) bool {
-	return strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob")
-}
+// floorCheckBytes is after how many bytes of a file the free space is read again.
+const floorCheckBytes = 256 << 10
 
 // KeepFree returns a file system on which tables cannot take the last floor bytes of the disk. Their
 // writes fail with ENOSPC before, and Pebble tries again later. That leaves the room for write-ahead
@@ -34,10 +25,10 @@ type floorFS struct {
 
 func (f floorFS) Create(name string, category vfs.DiskWriteCategory) (File, error) {
 	file, err := f.FS.Create(name, category)
-	if err != nil || !holdsData(name) {
+	if err != nil || !pebbleutil.HoldsData(name) {
 		return file, err
 	}
-	if category == categoryFlush {
+	if category == pebbleutil.CategoryFlush {
 		f.floor /= 2
 	}
 	return &floorFile{File: file, fs: f, name: name}, nil

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 )
 
 // smallFS reports the size of its one directory as used.
@@ -34,7 +36,7 @@ func TestKeepFree(t *testing.T) {
 	}{
 		{"/1.sst", "pebble-compaction", size - floor},
 		{"/1.blob", "pebble-blob-file-rewrite", size - floor},
-		{"/1.sst", categoryFlush, size - floor/2},
+		{"/1.sst", pebbleutil.CategoryFlush, size - floor/2},
 		{"/1.log", "pebble-wal", size},
 	} {
 		f, err := KeepFree(smallFS{NewMemFS(), size}, floor).Create(tc.name, tc.category)

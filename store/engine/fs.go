@@ -3,9 +3,10 @@ package engine
 import (
 	"errors"
 	"io/fs"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 )
 
 // FS is the file system that an engine lives on.
@@ -54,17 +55,7 @@ func WriteFileSynced(fsys FS, path string, data []byte) error {
 }
 
 // SyncDir makes the entries of a directory durable.
-func SyncDir(fsys FS, dir string) error {
-	d, err := fsys.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	err = d.Sync()
-	if cerr := d.Close(); err == nil {
-		err = cerr
-	}
-	return err
-}
+func SyncDir(fsys FS, dir string) error { return pebbleutil.SyncDir(fsys, dir) }
 
 // MkdirSynced creates a directory with missing parents, and returns when their entries are
 // durable. It syncs the entry of dir even if dir exists: the process that created it may have
@@ -94,23 +85,3 @@ func MkdirSynced(fsys FS, dir string) error {
 	}
 	return nil
 }
-
-// orderedFS makes the names in a directory durable before it creates a marker.
-// Pebble creates a manifest and then the marker that points to it, and syncs the
-// directory once for both: a disk that keeps the second name and loses the first
-// leaves a database that cannot be opened. The crash tests find that.
-type orderedFS struct{ FS }
-
-const markerPrefix = "marker."
-
-func (o orderedFS) Create(name string, category vfs.DiskWriteCategory) (File, error) {
-	if strings.HasPrefix(o.PathBase(name), markerPrefix) {
-		if err := SyncDir(o.FS, o.PathDir(name)); err != nil {
-			return nil, err
-		}
-	}
-	return o.FS.Create(name, category)
-}
-
-// Unwrap implements vfs.FS.
-func (o orderedFS) Unwrap() FS { return o.FS }

@@ -88,7 +88,7 @@ func (e *pebbleEngine) isolate(damage []Damage) error {
 		}
 		return e.db.RangeKeyDelete((*keys)[0], e.after((*keys)[len(*keys)-1]), pebble.NoSync)
 	}
-	if !e.backlog.failed.Load() || time.Since(f.set) < isolateEvery || e.pace.flushFails() || e.layers() < isolateLayers {
+	if !e.backlog.failed.Load() || time.Since(f.set) < isolateEvery || e.brake.FlushFails() || e.layers() < isolateLayers {
 		return nil
 	}
 	keys := f.around(damage)

@@ -35,7 +35,7 @@ func (w *recentWrites) add(records, bytes int) bool {
 
 // wrote is called after a commit. It starts a flush after many small records.
 func (e *pebbleEngine) wrote(records, bytes int) {
-	if e.opts.MemTableSize > memtableBytesDefault && e.recent.add(records, bytes) && !e.pace.flushFails() {
+	if e.opts.MemTableSize > memtableBytesDefault && e.recent.add(records, bytes) && !e.brake.FlushFails() {
 		_, _ = e.db.AsyncFlush() // only an early start: the memtable is flushed when it is full, too
 	}
 }

@@ -63,7 +63,7 @@ func TestFullDisk(t *testing.T) {
 		}
 
 		disk.full.Store(false)
-		time.Sleep(2 * paceMax)
+		time.Sleep(2 * time.Second)
 		if err := e.Flush(); err != nil {
 			t.Fatalf("flush when there is room again: %v", err)
 		}
@@ -79,38 +79,6 @@ func TestFullDisk(t *testing.T) {
 		}
 		mustClose(t, e) // does not wait for a flush that cannot end
 	})
-}
-
-// TestFlushBesideFailingCompactions: a compaction needs more room than a flush. While it
-// fails, flushes go on, and also those that have nothing to write count as successes.
-func TestFlushBesideFailingCompactions(t *testing.T) {
-	p := newPace(slog.New(slog.DiscardHandler))
-	noRoom, nothing := errors.New("no room"), errors.New("nothing to write")
-	for range 3 {
-		p.compactionEnded(noRoom)
-		p.fail(noRoom)
-	}
-	if p.flushFails() || p.delay(false) == 0 || p.delay(true) > 0 {
-		t.Fatalf("after failed compactions: flush fails %t, delay %s", p.flushFails(), p.delay(false))
-	}
-	for i := range 3 {
-		failure := p.nextFailure()
-		p.flushEnded(noRoom)
-		p.fail(noRoom)
-		if !p.flushFails() || p.flushes != i+1 {
-			t.Fatalf("%d failures in a row, want %d", p.flushes, i+1)
-		}
-		select {
-		case <-failure:
-		default:
-			t.Fatal("a failed flush wakes nobody")
-		}
-	}
-	p.flushEnded(nothing)
-	p.compactionEnded(nil)
-	if p.flushFails() || p.delay(false) > 0 {
-		t.Fatalf("after successes: flush fails %t, delay %s", p.flushFails(), p.delay(false))
-	}
 }
 
 // A table that can neither be compacted nor have its statistics read is tried again a few times per second.

@@ -16,7 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 
-	"github.com/quorate-db/quorate/internal/pebblepace"
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/internal/staging"
 )
@@ -65,7 +65,8 @@ type pebbleEngine struct {
 	ingestions atomic.Uint64 // numbers those of this process
 	failures   atomic.Int64
 	recent     recentWrites
-	pace       *pace
+	log        *slog.Logger
+	brake      *pebbleutil.Brake
 	backlog    backlog
 	suspects   suspects
 	boundaries boundaries
@@ -75,6 +76,9 @@ type pebbleEngine struct {
 	flushesBegun atomic.Uint64
 	flushedLast  uint64 // guarded by flushTurn; the number of the last flush that succeeded
 }
+
+// errFlushFailed is why a Flush gave up; what was to be flushed still is.
+var errFlushFailed = errors.New("engine: a flush failed and will be tried again")
 
 // OpenPebble opens the engine in o.Dir, creating it if it is not there, and
 // removes tables that an earlier process staged and did not ingest, unless a checkpoint lists them.
@@ -87,7 +91,8 @@ func OpenPebble(o Options) (Engine, error) {
 	if err := errors.Join(MkdirSynced(o.FS, dir.Path), dir.Clean()); err != nil {
 		return nil, fmt.Errorf("engine: staging directory: %w", err)
 	}
-	e := &pebbleEngine{dir: o.Dir, staging: dir, pace: newPace(o.Logger.With("part", "engine"))}
+	e := &pebbleEngine{dir: o.Dir, staging: dir, log: o.Logger.With("part", "engine")}
+	e.brake = pebbleutil.NewBrake(e.log, "")
 	e.flushTurn = make(chan struct{}, 1)
 	cache := pebble.NewCache(cmp.Or(o.CacheBytes, cacheBytesDefault))
 	defer cache.Unref() // the database holds its own reference
@@ -103,9 +108,9 @@ func OpenPebble(o Options) (Engine, error) {
 
 // pebbleOptions translates our options.
 func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Options {
-	log := &logBridge{log: o.Logger.With("part", "engine"), onFatal: o.OnFatal}
+	log := &logBridge{log: e.log, onFatal: o.OnFatal}
 	opts := &pebble.Options{
-		FS:                          pacedFS{bufferedFS{orderedFS{watchedFS{o.FS, &e.suspects}}}, e.pace},
+		FS:                          bufferedFS{pebbleutil.OrderMarkers(watchedFS{o.FS, &e.suspects})},
 		Cache:                       cache,
 		DisableWAL:                  true, // the Raft log is the write-ahead log
 		FormatMajorVersion:          formatVersion,
@@ -134,7 +139,7 @@ func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Opt
 		opts.Levels[i].FilterType = pebble.TableFilter
 	}
 	opts.EventListener = e.listener(log.log)
-	pebblepace.Apply(opts)
+	e.brake.Install(opts)
 	opts.EnsureDefaults()
 	if u, err := o.FS.GetDiskUsage(o.StagingDir); err == nil { // a file system in memory has no size
 		fitDisk(opts, int64(u.TotalBytes))
@@ -146,16 +151,13 @@ func (e *pebbleEngine) listener(log *slog.Logger) *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: func(err error) {
 			e.failures.Add(1)
-			e.pace.fail(err)
 			e.suspects.failed(err)
 		},
-		FlushEnd: func(info pebble.FlushInfo) {
-			e.pace.flushEnded(info.Err)
+		FlushEnd: func(pebble.FlushInfo) {
 			e.backlog.layers.Add(1)
 		},
 		TableIngested: func(pebble.TableIngestInfo) { e.backlog.layers.Add(1) },
 		CompactionEnd: func(info pebble.CompactionInfo) {
-			e.pace.compactionEnded(info.Err)
 			e.backlog.compactionEnded(info.Err)
 		},
 		// Pebble's own default ends the process; a read that meets corruption
@@ -182,7 +184,7 @@ func asCorrupt(err error) error {
 		return nil
 	case errors.Is(err, pebble.ErrNotFound):
 		return ErrNotFound
-	case pebblepace.Unreadable(err):
+	case pebbleutil.Unreadable(err):
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	default:
 		return err
@@ -235,12 +237,12 @@ func (e *pebbleEngine) Flush() error {
 }
 
 func (e *pebbleEngine) flush() error {
-	if e.pace.flushFails() {
+	if e.brake.FlushFails() {
 		// Pebble is repeating the flush. Asking for another would block once all memtables
 		// are full.
 		return errFlushFailed
 	}
-	failure := e.pace.nextFailure()
+	failure := e.brake.NextFlushFailure()
 	done, err := e.db.AsyncFlush()
 	if err != nil {
 		return asCorrupt(err)

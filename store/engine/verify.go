@@ -16,8 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quorate-db/quorate/internal/pebblecheck"
-	"github.com/quorate-db/quorate/internal/pebblepace"
+	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/internal/staging"
 )
@@ -64,7 +63,7 @@ func CheckManifest(fsys FS, dir string) error {
 		return err
 	}
 	if slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".sst") }) &&
-		!slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, markerPrefix+"manifest.") }) {
+		!slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, pebbleutil.MarkerPrefix+"manifest.") }) {
 		return fmt.Errorf("%w: %s has tables, but no marker of its manifest", ErrCorrupt, dir)
 	}
 	return nil
@@ -91,7 +90,7 @@ type watchedFS struct {
 }
 
 func (w watchedFS) note(name string, err error) {
-	if err != nil && reread.MayPass(err) && holdsData(name) {
+	if err != nil && reread.MayPass(err) && pebbleutil.HoldsData(name) {
 		w.suspects.add(name)
 	}
 }
@@ -140,12 +139,12 @@ func (s *suspects) failed(err error) {
 	for _, d := range s.located {
 		known = known || d != nil
 	}
-	s.all = s.all || pebblepace.Unreadable(err) && !reread.MayPass(err) && !known
+	s.all = s.all || pebbleutil.Unreadable(err) && !reread.MayPass(err) && !known
 }
 
 // tables returns the tables by the path of their file. A file has several after an Excise.
 func (e *pebbleEngine) tables() (map[string][]pebble.SSTableInfo, error) {
-	byFile, err := pebblecheck.Tables(e.db, e.opts.FS, e.dir)
+	byFile, err := pebbleutil.Tables(e.db, e.opts.FS, e.dir)
 	return byFile, asCorrupt(err)
 }
 
@@ -171,7 +170,7 @@ func (e *pebbleEngine) Verify(pace func(bytes int) error) error {
 
 // readTable opens a table without the cache. A missing file is damage.
 func (e *pebbleEngine) readTable(path string, pace func(bytes int) error, read func(*sstable.Reader) error) error {
-	err := pebblecheck.ReadTable(e.opts, path, pace, read)
+	err := pebbleutil.ReadTable(e.opts, path, pace, read)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
@@ -186,7 +185,7 @@ func (e *pebbleEngine) Damaged() ([]Damage, error) {
 		return nil, err
 	}
 	if err := e.isolate(damage); err != nil {
-		e.pace.log.Warn("cannot keep compactions away from a damaged table", "err", Brief(err))
+		e.log.Warn("cannot keep compactions away from a damaged table", "err", Brief(err))
 	}
 	return damage, nil
 }

@@ -1,5 +1,4 @@
-// Package pebblecheck reads the files of an open Pebble database, bypassing its cache.
-package pebblecheck
+package pebbleutil
 
 import (
 	"context"
@@ -8,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -64,9 +64,9 @@ const (
 	metadataPause    = 100 * time.Millisecond
 )
 
-// Metadata returns an error if the manifest or the options file in dir is damaged. Pebble reads them
+// CheckMetadata returns an error if the manifest or the options file in dir is damaged. Pebble reads them
 // only when it opens the database.
-func Metadata(fsys vfs.FS, dir string) error {
+func CheckMetadata(fsys vfs.FS, dir string) error {
 	err := readMetadata(fsys, dir)
 	for attempt := 1; err != nil && attempt < metadataAttempts; attempt++ {
 		time.Sleep(metadataPause)
@@ -123,4 +123,10 @@ func readManifest(file io.Reader) error {
 			return err
 		}
 	}
+}
+
+// Unreadable reports whether err means that a file does not return what was written to it. A disk
+// answers EIO for a bad block.
+func Unreadable(err error) bool {
+	return pebble.IsCorruptionError(err) || errors.Is(err, syscall.EIO)
 }
