@@ -95,7 +95,7 @@ func TestBacklogForEarlierReleases(t *testing.T) {
 			if m == wire.MethodAppendPart {
 				t.Error("an append was sent in parts")
 			}
-			if in := (&wire.Reader{Rest: req}); m == peer.MethodAppendEntries {
+			if in := wire.NewReader(req); m == peer.MethodAppendEntries {
 				if a, err := adapter.DecodeAppend(in, in.Envelope()); err != nil || len(a.Entries) > 64 {
 					t.Errorf("an append has too many entries, or is malformed: %v", err)
 				}

@@ -158,7 +158,7 @@ func (h *Host) askClocks(replicas ...*Replica) {
 		}
 		sent := time.Now()
 		h.opts.Mesh.Send(node, peer.MethodClock, []byte{wire.Format}, sent.Add(clockInterval), func(resp []byte, err error) {
-			in := wire.Reader{Rest: resp}
+			in := wire.NewReader(resp)
 			in.Format()
 			ms := int64(in.Fixed64())
 			if err == nil && !in.Failed {

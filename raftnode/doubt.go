@@ -199,7 +199,7 @@ func (d doubter) newestLog(ctx context.Context) (newest position, others []kv.Se
 		if err != nil {
 			return newest, nil, err
 		}
-		in := wire.Reader{Rest: resp}
+		in := wire.NewReader(resp)
 		in.Format()
 		if end := (position{in.Uvarint(), in.Uvarint()}); newest.before(end) {
 			newest = end

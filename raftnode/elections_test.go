@@ -90,7 +90,7 @@ func TestStormOfElectionsIsBounded(t *testing.T) {
 			if from != 1 && (m == peer.MethodRequestVote || m == peer.MethodPreVote) {
 				mu.Lock()
 				defer mu.Unlock()
-				asked[from][(&wire.Reader{Rest: req}).Envelope().To.Shard] = time.Now()
+				asked[from][wire.NewReader(req).Envelope().To.Shard] = time.Now()
 				maps.DeleteFunc(asked[from], func(_ kv.ShardID, at time.Time) bool { return time.Since(at) >= trip/2 })
 				most = max(most, len(asked[from]))
 			}

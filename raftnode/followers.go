@@ -172,7 +172,7 @@ func (s *logStore) askNeeded(inst *adapter.Instance) (index uint64, answered boo
 	if err != nil {
 		return noEntry, peer.LacksMethod(err)
 	}
-	in := wire.Reader{Rest: data}
+	in := wire.NewReader(data)
 	in.Format()
 	index = in.Uvarint()
 	return index, in.Done("needed entry") == nil

@@ -47,7 +47,7 @@ type replicaHandler func(r *Replica, e wire.Envelope, in *wire.Reader, reply fun
 // receives the message (R1), and a mute one does not answer (R12, R13).
 func (h *Host) addressed(handler replicaHandler) peer.Handler {
 	return func(from kv.NodeID, req []byte, reply func([]byte, error)) {
-		in := &wire.Reader{Rest: req}
+		in := wire.NewReader(req)
 		e := in.Envelope()
 		if in.Failed || e.From.Node != from || e.From.Shard != e.To.Shard || e.From.Incarnation == 0 {
 			reply(nil, kv.Errorf(kv.CodeInvalid, kv.OutcomeNotApplied, "malformed message from node %s", from))

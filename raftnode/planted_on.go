@@ -58,7 +58,7 @@ func plantHost(h *Host) {
 // plantHandler returns a handler that responds wrongly.
 func plantHandler(h *Host, method peer.Method, handler peer.Handler) peer.Handler {
 	return func(from kv.NodeID, req []byte, reply func([]byte, error)) {
-		in := &wire.Reader{Rest: req}
+		in := wire.NewReader(req)
 		e := in.Envelope()
 		switch {
 		case planted.On(planted.RetiredVotes) && (method == peer.MethodRequestVote || method == peer.MethodPreVote):

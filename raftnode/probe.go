@@ -118,7 +118,7 @@ func (t *prober) send(to kv.NodeID, p *probeQueue, batch []probe) {
 
 // decodeProbes fills in the answers. What does not decode stays not known.
 func decodeProbes(resp []byte, answers []probeResult) {
-	in := wire.Reader{Rest: resp}
+	in := wire.NewReader(resp)
 	in.Format()
 	if in.Uvarint() != uint64(len(answers)) {
 		return
@@ -145,7 +145,7 @@ func (h *Host) handleProbes(from kv.NodeID, req []byte, reply func([]byte, error
 		reply(nil, err)
 		return
 	}
-	in := wire.Reader{Rest: req}
+	in := wire.NewReader(req)
 	in.Format()
 	n := in.Uvarint()
 	if in.Failed || n > probesPerMessageMax {

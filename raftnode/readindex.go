@@ -342,7 +342,7 @@ func (q *reader) askLeader(round *readRound, leader kv.ServerID) {
 			q.end(round, readAnswer{}, err)
 			return
 		}
-		in := wire.Reader{Rest: resp}
+		in := wire.NewReader(resp)
 		in.Format()
 		answer := readAnswer{index: in.Uvarint(), term: in.Uvarint()}
 		if !in.Failed {

@@ -181,7 +181,7 @@ func TestFreshLeaderDoesNotRead(t *testing.T) {
 			if !cut.Load() || m != peer.MethodAppendEntries {
 				return false
 			}
-			in := &wire.Reader{Rest: req}
+			in := wire.NewReader(req)
 			a, err := adapter.DecodeAppend(in, in.Envelope())
 			return err == nil && len(a.Entries) > 0
 		}
@@ -322,7 +322,7 @@ func TestFollowerReadMeetsAnEntry(t *testing.T) {
 				if to != slow.id.Node || m != peer.MethodAppendEntries {
 					return false
 				}
-				in := &wire.Reader{Rest: req}
+				in := wire.NewReader(req)
 				a, err := adapter.DecodeAppend(in, in.Envelope())
 				return err == nil && len(a.Entries) > 0
 			}

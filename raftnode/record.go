@@ -107,7 +107,7 @@ func (r *Record) encode() []byte {
 
 // decodeRecord reads what encode wrote.
 func decodeRecord(id kv.ServerID, data []byte) (Record, error) {
-	in := &wire.Reader{Rest: data}
+	in := wire.NewReader(data)
 	format := in.Byte()
 	if in.Failed || format != recordFormat && format != recordFormatFirst {
 		return Record{}, kv.UnknownFormat("the record of replica "+id.String(), int(format), recordFormat)

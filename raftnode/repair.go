@@ -222,7 +222,7 @@ func (x *repair) fetchFrom(leader kv.NodeID) {
 // handleRepair answers the questions of a damaged replica. They are addressed to a node, because
 // the sender may not know the members of its shard.
 func (h *Host) handleRepair(from kv.NodeID, req []byte, reply func([]byte, error)) {
-	in := wire.Reader{Rest: req}
+	in := wire.NewReader(req)
 	in.Format()
 	question, asker, index := in.Byte(), in.ServerID(), in.Uvarint()
 	if in.Done("question of a damaged replica") != nil || asker.Node != from || question < askHealthy || question > askState {

@@ -56,7 +56,7 @@ func (h *Host) checkParked() {
 
 // handleBeats passes a leader node's beats to the followers. It only reads and writes memory.
 func (h *Host) handleBeats(from kv.NodeID, req []byte, reply func([]byte, error)) {
-	in, now := wire.Reader{Rest: req}, time.Now()
+	in, now := wire.NewReader(req), time.Now()
 	in.Format()
 	resp := []byte{wire.Format}
 	for n := 0; len(in.Rest) > 0 && !in.Failed; n++ {

@@ -197,7 +197,7 @@ func (s *sending) askPosition() ([]byte, error) {
 	for began := time.Now(); ; {
 		data, err := s.from.Call(peer.MethodSnapshotPosition, s.to, req, chunkTimeout)
 		if err == nil {
-			in := wire.Reader{Rest: data}
+			in := wire.NewReader(data)
 			in.Format()
 			return in.Bytes(positionBytesMax), in.Done("position in a snapshot")
 		}

@@ -55,9 +55,9 @@ func TestTransferContinues(t *testing.T) {
 					}
 				}
 				o.Mesh = &gateMesh{Mesh: o.Mesh, drop: func(_ kv.NodeID, m peer.Method, req []byte) bool {
-					in := wire.Reader{Rest: req}
+					in := wire.NewReader(req)
 					in.Envelope()
-					if ck, err := decodeChunk(&in); m == peer.MethodSnapshotChunk && err == nil {
+					if ck, err := decodeChunk(in); m == peer.MethodSnapshotChunk && err == nil {
 						mu.Lock()
 						defer mu.Unlock()
 						if ck.offset > 0 || chunks > 0 {

@@ -219,9 +219,9 @@ func TestLostChunkIsSentAgain(t *testing.T) {
 				if m != peer.MethodSnapshotChunk {
 					return false
 				}
-				in := wire.Reader{Rest: req}
+				in := wire.NewReader(req)
 				in.Envelope()
-				ck, err := decodeChunk(&in)
+				ck, err := decodeChunk(in)
 				if err != nil {
 					t.Error(err)
 					return false

@@ -80,7 +80,7 @@ func (a chunkAnswer) encode() []byte {
 }
 
 func decodeChunkAnswer(data []byte) (chunkAnswer, error) {
-	in := wire.Reader{Rest: data}
+	in := wire.NewReader(data)
 	in.Format()
 	a := chunkAnswer{status: chunkStatus(in.Byte()), term: in.Uvarint(), offset: in.Uvarint()}
 	if a.status < chunkNext || a.status > chunkStale {

@@ -41,7 +41,7 @@ func sampleAppend() *raft.AppendEntriesRequest {
 func TestAppendRoundTrip(t *testing.T) {
 	heartbeat := &raft.AppendEntriesRequest{Term: 3, Entries: []*raft.Log{}}
 	for _, want := range []*raft.AppendEntriesRequest{sampleAppend(), heartbeat} {
-		in := &wire.Reader{Rest: adapter.EncodeAppend(testEnvelope, want)}
+		in := wire.NewReader(adapter.EncodeAppend(testEnvelope, want))
 		e := in.Envelope()
 		got, err := adapter.DecodeAppend(in, e)
 		if err != nil {
@@ -70,7 +70,7 @@ func TestBadAppendsAreRefused(t *testing.T) {
 	} {
 		m := sampleAppend()
 		change(m)
-		in := &wire.Reader{Rest: adapter.EncodeAppend(testEnvelope, m)}
+		in := wire.NewReader(adapter.EncodeAppend(testEnvelope, m))
 		if _, err := adapter.DecodeAppend(in, in.Envelope()); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
@@ -106,7 +106,7 @@ func TestConfigurations(t *testing.T) {
 
 func TestSmallMessagesRoundTrip(t *testing.T) {
 	b := wire.Ballot{Term: 9, LastIndex: 8, LastTerm: 7, Transfer: true}
-	in := &wire.Reader{Rest: wire.EncodeBallot(testEnvelope, b)}
+	in := wire.NewReader(wire.EncodeBallot(testEnvelope, b))
 	if e := in.Envelope(); e != testEnvelope {
 		t.Fatal(e)
 	}
@@ -123,7 +123,7 @@ func TestSmallMessagesRoundTrip(t *testing.T) {
 		t.Fatal(resp, err)
 	}
 	c := chunk{term: 1, stream: 1<<64 - 1, index: 3, lastTerm: 4, offset: 5, last: true, sum: 0xdeadbeef, data: []byte("abc")}
-	in = &wire.Reader{Rest: c.encode(testEnvelope)}
+	in = wire.NewReader(c.encode(testEnvelope))
 	in.Envelope()
 	if got, err := decodeChunk(in); err != nil || !reflect.DeepEqual(*got, c) {
 		t.Fatal(got, err)
@@ -231,7 +231,7 @@ func FuzzDecode(f *testing.F) {
 // decodeEverything decodes bytes as every kind of message.
 func decodeEverything(t *testing.T, data []byte) {
 	read := func() (*wire.Reader, wire.Envelope) {
-		in := &wire.Reader{Rest: data}
+		in := wire.NewReader(data)
 		return in, in.Envelope()
 	}
 	in, e := read()

@@ -49,7 +49,7 @@ func appendNumbers(dst []byte, numbers ...int64) []byte {
 
 func (f *fieldReader) numbers(into ...*int64) {
 	for _, n := range into {
-		*n = int64(f.number())
+		*n = int64(f.Uvarint())
 	}
 }
 
@@ -231,8 +231,8 @@ func (a *applyBatch) setRow(key []byte, numbers ...int64) {
 
 // readNumbers reads what setRow wrote.
 func readNumbers(content []byte, into ...*int64) error {
-	f := fieldReader{rest: content}
-	if f.numbers(into...); f.err != nil || len(f.rest) > 0 {
+	f := readFields(content)
+	if f.numbers(into...); f.Failed || len(f.Rest) > 0 {
 		return errChecksum
 	}
 	return nil

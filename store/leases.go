@@ -21,12 +21,12 @@ const (
 )
 
 func decodeLease(key, content []byte) (_ *kvpb.Lease, flags int64, err error) {
-	l, f := &kvpb.Lease{Id: numberOf(key, 0)}, fieldReader{rest: content}
+	l, f := &kvpb.Lease{Id: numberOf(key, 0)}, readFields(content)
 	f.numbers(&l.TtlMs, &l.DeadlineMs, &l.KeyCount, &l.Bytes)
-	if len(f.rest) > 0 {
+	if len(f.Rest) > 0 {
 		f.numbers(&flags)
 	}
-	if l.Limited = flags&leaseLimited != 0; f.err != nil || len(f.rest) > 0 {
+	if l.Limited = flags&leaseLimited != 0; f.Failed || len(f.Rest) > 0 {
 		err = errChecksum
 	}
 	return l, flags, err

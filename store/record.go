@@ -62,11 +62,11 @@ func decodeRecord(content []byte) (record, error) {
 	}
 	var r revised
 	if kind == recordPut|recordRevised {
-		f := fieldReader{rest: rest}
-		if f.numbers(&r.revision, &r.created, &r.writes, &r.lease, &r.leaseTTLMs); f.err != nil || r.revision == 0 {
+		f := readFields(rest)
+		if f.numbers(&r.revision, &r.created, &r.writes, &r.lease, &r.leaseTTLMs); f.Failed || r.revision == 0 {
 			return record{}, errChecksum
 		}
-		rest = f.rest
+		rest = f.Rest
 	} else if kind != recordPut {
 		return record{}, errChecksum
 	}

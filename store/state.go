@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/codec"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -155,36 +156,18 @@ func appendShape(dst []byte, s *shape) []byte {
 	return appendBlob(appendBlob(dst, s.prepared.key), s.siblingEncoded)
 }
 
-// fieldReader reads what appendState wrote. After the first error it returns zeros.
-type fieldReader struct {
-	rest []byte
-	err  error
-}
+// fieldReader reads the fields of the state record and of rows.
+type fieldReader struct{ codec.Reader }
+
+func readFields(content []byte) *fieldReader { return &fieldReader{codec.Reader{Rest: content}} }
 
 var errTruncated = errors.New("store: state record: truncated")
 
-func (f *fieldReader) number() uint64 {
-	n, size := binary.Uvarint(f.rest)
-	if size <= 0 {
-		f.fail()
-		return 0
-	}
-	f.rest = f.rest[size:]
-	return n
-}
-
-func (f *fieldReader) fail() {
-	if f.err == nil {
-		f.err = errTruncated
-	}
-	f.rest = nil
-}
-
 // count reads a number of elements that take at least one byte each.
 func (f *fieldReader) count() int {
-	n := f.number()
-	if n > uint64(len(f.rest)) {
-		f.fail()
+	n := f.Uvarint()
+	if n > uint64(len(f.Rest)) {
+		f.Failed = true
 		return 0
 	}
 	return int(n)
@@ -193,48 +176,37 @@ func (f *fieldReader) count() int {
 // blob reads a blob; it aliases the record.
 func (f *fieldReader) blob() []byte {
 	n := f.count()
-	b := f.rest[:n:n]
-	f.rest = f.rest[n:]
 	if n == 0 {
 		return nil
 	}
-	return b
+	return f.Take(uint64(n))
 }
 
 func (f *fieldReader) layout() (p layout) {
 	for range f.count() {
-		c := piece{space: f.number()}
+		c := piece{space: f.Uvarint()}
 		c.start, c.end = f.blob(), f.blob()
 		p.pieces = append(p.pieces, c)
 	}
 	for range f.count() {
-		h := home{space: f.number()}
-		if len(f.rest) < len(h.from) {
-			f.fail()
+		h := home{space: f.Uvarint()}
+		copy(h.from[:], f.Take(uint64(len(h.from))))
+		if f.Failed {
 			break
 		}
-		copy(h.from[:], f.rest)
-		f.rest = f.rest[len(h.from):]
-		h.count, h.lastMs = int64(f.number()), int64(f.number())
+		h.count, h.lastMs = int64(f.Uvarint()), int64(f.Uvarint())
 		p.homes = append(p.homes, h)
 	}
 	return p
 }
 
 func (f *fieldReader) shape() (s shape) {
-	s.prepared.index, s.prepared.right.keys, s.prepared.right.bytes = f.number(), int64(f.number()), int64(f.number())
-	s.frozen.index, s.frozen.into = f.number(), kv.ShardID(f.number())
-	s.frozen.last, s.frozen.ceiling, s.frozen.nowMs = kv.Version(f.number()), kv.Version(f.number()), int64(f.number())
-	s.absorbed, s.absorbedAt, s.refused = kv.ShardID(f.number()), f.number(), f.number()
+	s.prepared.index, s.prepared.right.keys, s.prepared.right.bytes = f.Uvarint(), int64(f.Uvarint()), int64(f.Uvarint())
+	s.frozen.index, s.frozen.into = f.Uvarint(), kv.ShardID(f.Uvarint())
+	s.frozen.last, s.frozen.ceiling, s.frozen.nowMs = kv.Version(f.Uvarint()), kv.Version(f.Uvarint()), int64(f.Uvarint())
+	s.absorbed, s.absorbedAt, s.refused = kv.ShardID(f.Uvarint()), f.Uvarint(), f.Uvarint()
 	s.prepared.key = f.blob()
 	s.siblingEncoded = f.blob()
-	if s.siblingEncoded == nil || f.err != nil {
-		return s
-	}
-	s.sibling = &kvpb.ShardDescriptor{}
-	if err := proto.Unmarshal(s.siblingEncoded, s.sibling); err != nil {
-		f.err = fmt.Errorf("store: state record: sibling: %w", err)
-	}
 	return s
 }
 
@@ -243,34 +215,40 @@ func decodeLayout(content []byte, withPlacement, firstLevel bool) (*state, error
 	if len(content) == 0 || content[0] < stateFormatPlain || content[0] > stateFormatKeyspace {
 		return nil, errors.New("store: state record: unknown format")
 	}
-	f := &fieldReader{rest: bytes.Clone(content[1:])}
+	f := readFields(bytes.Clone(content[1:]))
 	s := &state{firstLevel: firstLevel}
 	if withPlacement {
 		s.layout = f.layout()
 	}
-	s.applied.Index, s.applied.Term, s.applied.ConfigIndex = f.number(), f.number(), f.number()
-	s.applied.LastVersion, s.applied.Ceiling, s.applied.NowMs = kv.Version(f.number()), kv.Version(f.number()), int64(f.number())
-	s.floors.horizon = kv.Version(f.number())
+	s.applied.Index, s.applied.Term, s.applied.ConfigIndex = f.Uvarint(), f.Uvarint(), f.Uvarint()
+	s.applied.LastVersion, s.applied.Ceiling, s.applied.NowMs = kv.Version(f.Uvarint()), kv.Version(f.Uvarint()), int64(f.Uvarint())
+	s.floors.horizon = kv.Version(f.Uvarint())
 	if !firstLevel {
-		s.floors.collected = kv.Version(f.number())
+		s.floors.collected = kv.Version(f.Uvarint())
 	}
-	s.floors.requestFloor = int64(f.number())
-	s.floors.changeFrom, s.floors.requestFrom, s.floors.expireFrom = kv.Version(f.number()), int64(f.number()), int64(f.number())
-	s.counters.keys, s.counters.bytes = int64(f.number()), int64(f.number())
+	s.floors.requestFloor = int64(f.Uvarint())
+	s.floors.changeFrom, s.floors.requestFrom, s.floors.expireFrom = kv.Version(f.Uvarint()), int64(f.Uvarint()), int64(f.Uvarint())
+	s.counters.keys, s.counters.bytes = int64(f.Uvarint()), int64(f.Uvarint())
 	if content[0] == stateFormatKeyspace {
 		s.ks = f.keyspace()
 	}
 	if content[0] >= stateFormat {
-		s.locked, s.locks, s.decisions = kv.Version(f.number()), int64(f.number()), int64(f.number())
+		s.locked, s.locks, s.decisions = kv.Version(f.Uvarint()), int64(f.Uvarint()), int64(f.Uvarint())
 	}
 	s.shape = f.shape()
 	s.applied.Config = f.blob()
 	s.descriptor = f.blob()
-	if f.err == nil && len(f.rest) > 0 {
-		f.err = errors.New("store: state record: something follows its end")
+	if f.Failed {
+		return nil, errTruncated
 	}
-	if f.err != nil {
-		return nil, f.err
+	if len(f.Rest) > 0 {
+		return nil, errors.New("store: state record: something follows its end")
+	}
+	if s.siblingEncoded != nil {
+		s.sibling = &kvpb.ShardDescriptor{}
+		if err := proto.Unmarshal(s.siblingEncoded, s.sibling); err != nil {
+			return nil, fmt.Errorf("store: state record: sibling: %w", err)
+		}
 	}
 	s.desc = &kvpb.ShardDescriptor{}
 	if err := proto.Unmarshal(s.descriptor, s.desc); err != nil {

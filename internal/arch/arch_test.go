@@ -22,12 +22,13 @@ const module = "github.com/quorate-db/quorate"
 // internal/pause and internal/invariants.
 var arrows = map[string][]string{
 	"kv":                       {"kv"},
-	"store":                    {"kv", "store", "internal/reread", "internal/staging"},
-	"raftnode":                 {"kv", "raftnode", "internal/reread", "internal/staging", "internal/timing", "internal/disk/pebbleutil"},
+	"store":                    {"kv", "store", "internal/reread", "internal/staging", "internal/codec"},
+	"raftnode":                 {"kv", "raftnode", "internal/reread", "internal/staging", "internal/timing", "internal/disk/pebbleutil", "internal/codec"},
 	"raftnode/peer":            {"kv", "internal/socket"},
-	"raftnode/raftlog":         {"kv", "internal/disk/pebbleutil", "internal/reread"},
+	"raftnode/raftlog":         {"kv", "internal/disk/pebbleutil", "internal/reread", "internal/codec"},
 	"store/engine":             {"kv", "internal/disk/pebbleutil", "internal/reread", "internal/staging"},
 	"internal/disk/pebbleutil": {},
+	"internal/codec":           {},
 	"internal/staging":         {"kv", "internal/disk/pebbleutil"},
 	"internal/reread":          {},
 	"router":                   {"kv", "internal/admission", "router", "internal/proposal", "internal/timing"},

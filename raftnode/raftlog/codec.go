@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate-db/quorate/internal/codec"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -133,70 +134,23 @@ func decodeEntry(key, stored []byte, index uint64, out *raft.Log) error {
 	if body[0] != entryFormat {
 		return unknownFormat("an entry", body[0], entryFormat)
 	}
-	r := reader{rest: body[1:]}
-	log := raft.Log{Index: index, Type: raft.LogType(r.byte())}
-	flags := r.byte()
-	log.Term = r.uvarint()
+	r := codec.Reader{Rest: body[1:]}
+	log := raft.Log{Index: index, Type: raft.LogType(r.Byte())}
+	flags := r.Byte()
+	log.Term = r.Uvarint()
 	if flags&flagAppendedAt != 0 {
-		seconds := r.varint()
-		log.AppendedAt = time.Unix(seconds, int64(r.uvarint())).UTC()
+		seconds := r.Varint()
+		log.AppendedAt = time.Unix(seconds, int64(r.Uvarint())).UTC()
 	}
 	if flags&flagExtensions != 0 {
-		log.Extensions = r.bytes(r.uvarint())
+		log.Extensions = r.Copy(r.Uvarint())
 	}
-	log.Data = r.bytes(uint64(len(r.rest)))
-	if r.failed || flags&^flagsKnown != 0 {
+	log.Data = r.Copy(uint64(len(r.Rest)))
+	if r.Failed || flags&^flagsKnown != 0 {
 		return corrupt(key, errors.New("the checksum is correct, but the entry cannot be decoded"))
 	}
 	*out = log
 	return nil
-}
-
-// reader consumes bytes and remembers whether it ran out of them.
-type reader struct {
-	rest   []byte
-	failed bool
-}
-
-func (r *reader) byte() byte {
-	if len(r.rest) < 1 {
-		r.failed = true
-		return 0
-	}
-	b := r.rest[0]
-	r.rest = r.rest[1:]
-	return b
-}
-
-func (r *reader) skip(n int) {
-	if n <= 0 {
-		r.failed, r.rest = true, nil
-		return
-	}
-	r.rest = r.rest[n:]
-}
-
-func (r *reader) uvarint() uint64 {
-	v, n := binary.Uvarint(r.rest)
-	r.skip(n)
-	return v
-}
-
-func (r *reader) varint() int64 {
-	v, n := binary.Varint(r.rest)
-	r.skip(n)
-	return v
-}
-
-// bytes copies n bytes out, nil if n is 0.
-func (r *reader) bytes(n uint64) []byte {
-	if n > uint64(len(r.rest)) {
-		r.failed = true
-		return nil
-	}
-	out := append([]byte(nil), r.rest[:n]...)
-	r.rest = r.rest[n:]
-	return out
 }
 
 // corrupt is the error of L3.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate-db/quorate/internal/codec"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -158,25 +159,25 @@ var errDirectory = kv.Errorf(kv.CodeCorrupt, kv.OutcomeNone, "raft log: the chec
 // eachOperation decodes a directory. The operation is valid only during the call.
 func eachOperation(directory []byte, do func(*operation) error) error {
 	var o operation
-	for r := (reader{rest: directory}); len(r.rest) > 0; {
+	for r := (codec.Reader{Rest: directory}); len(r.Rest) > 0; {
 		o = operation{sizes: o.sizes[:0]}
-		switch r.byte() {
+		switch r.Byte() {
 		case opRun:
-			o.replica = replica{kv.ShardID(r.uvarint()), r.uvarint()}
-			o.run = run{first: r.uvarint(), last: r.uvarint()}
-			count := r.uvarint()
-			r.failed = r.failed || o.run.first > o.run.last || count > o.run.last-o.run.first+1 || count > 0 && o.run.first == 0
-			for ; count > 0 && !r.failed; count-- {
-				o.sizes = append(o.sizes, uint32(r.uvarint()))
+			o.replica = replica{kv.ShardID(r.Uvarint()), r.Uvarint()}
+			o.run = run{first: r.Uvarint(), last: r.Uvarint()}
+			count := r.Uvarint()
+			r.Failed = r.Failed || o.run.first > o.run.last || count > o.run.last-o.run.first+1 || count > 0 && o.run.first == 0
+			for ; count > 0 && !r.Failed; count-- {
+				o.sizes = append(o.sizes, uint32(r.Uvarint()))
 			}
 		case opBatch:
-			o.sequence = r.uvarint()
-			o.batch = r.bytes(r.uvarint())
-			r.failed = r.failed || o.batch == nil
+			o.sequence = r.Uvarint()
+			o.batch = r.Copy(r.Uvarint())
+			r.Failed = r.Failed || o.batch == nil
 		default:
-			r.failed = true
+			r.Failed = true
 		}
-		if r.failed {
+		if r.Failed {
 			return errDirectory
 		}
 		if err := do(&o); err != nil {

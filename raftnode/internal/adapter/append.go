@@ -115,7 +115,7 @@ func EncodeAppendResponse(m *raft.AppendEntriesResponse) []byte {
 
 // DecodeAppendResponse reads what EncodeAppendResponse wrote.
 func DecodeAppendResponse(data []byte, m *raft.AppendEntriesResponse) error {
-	in := wire.Reader{Rest: data}
+	in := wire.NewReader(data)
 	in.Format()
 	m.Term, m.LastLog, m.Success, m.NoRetryBackoff = in.Uvarint(), in.Uvarint(), in.Bool(), in.Bool()
 	return in.Done("append entries response")

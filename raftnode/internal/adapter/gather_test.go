@@ -183,7 +183,7 @@ func TestPipelineHoldsBackWhatTellsNothing(t *testing.T) {
 		synctest.Wait()
 		var commits []uint64
 		for _, s := range mesh.messages() {
-			in := &wire.Reader{Rest: s.req}
+			in := wire.NewReader(s.req)
 			m, err := DecodeAppend(in, in.Envelope())
 			if err != nil {
 				t.Fatal(err)
@@ -251,7 +251,7 @@ func TestCommitIndexIsOfTheMessage(t *testing.T) {
 		for i := range m.Entries {
 			m.Entries[i] = &raft.Log{Index: 6 + uint64(i), Term: 3, Type: raft.LogCommand, Data: []byte("data")}
 		}
-		in := &wire.Reader{Rest: tr.encodeAppend(testEnvelope, m)}
+		in := wire.NewReader(tr.encodeAppend(testEnvelope, m))
 		got, err := DecodeAppend(in, in.Envelope())
 		if err != nil {
 			t.Fatal(err)

@@ -169,7 +169,7 @@ func (b *Beats) send(to kv.NodeID, batch []*sleeper) {
 		if err != nil && kv.CodeOf(err) != kv.CodeInvalid {
 			return // the links sleep on, and a leader without a majority steps down
 		}
-		in := wire.Reader{Rest: resp}
+		in := wire.NewReader(resp)
 		in.Format()
 		for _, s := range batch {
 			if accepted := in.Bool(); !accepted || s.renew == nil || !s.renew() {

@@ -29,7 +29,7 @@ func (p Part) Encode() []byte {
 
 // DecodePart reads what Encode wrote. Data aliases req.
 func DecodePart(req []byte) (Part, error) {
-	in := Reader{Rest: req}
+	in := NewReader(req)
 	in.Format()
 	p := Part{Message: in.Uvarint(), Total: in.Uvarint(), Number: in.Uvarint(), Data: in.Bytes(uint64(len(req)))}
 	return p, in.Done("part of an append")

@@ -10,6 +10,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/quorate-db/quorate/internal/codec"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -44,85 +45,11 @@ func (e Envelope) Append(out []byte) []byte {
 	return AppendServerID(AppendServerID(append(out, Format), e.From), e.To)
 }
 
-// Reader decodes a message. After the first mismatch, Failed is set and everything reads as
-// zero.
-type Reader struct {
-	Rest   []byte
-	Failed bool
-}
+// Reader decodes a message.
+type Reader struct{ codec.Reader }
 
-// Take reads n bytes.
-func (in *Reader) Take(n uint64) []byte {
-	if in.Failed || n > uint64(len(in.Rest)) {
-		in.Failed = true
-		return nil
-	}
-	out := in.Rest[:n:n]
-	in.Rest = in.Rest[n:]
-	return out
-}
-
-// Byte reads one byte.
-func (in *Reader) Byte() byte {
-	if b := in.Take(1); b != nil {
-		return b[0]
-	}
-	return 0
-}
-
-// Bool reads what AppendBool wrote.
-func (in *Reader) Bool() bool {
-	b := in.Byte()
-	if b > 1 {
-		in.Failed = true
-	}
-	return b == 1
-}
-
-// Fixed64 reads eight bytes.
-func (in *Reader) Fixed64() uint64 {
-	if b := in.Take(8); b != nil {
-		return binary.LittleEndian.Uint64(b)
-	}
-	return 0
-}
-
-// Uvarint reads an unsigned integer.
-func (in *Reader) Uvarint() uint64 {
-	if in.Failed {
-		return 0
-	}
-	v, n := binary.Uvarint(in.Rest)
-	if n <= 0 {
-		in.Failed = true
-		return 0
-	}
-	in.Rest = in.Rest[n:]
-	return v
-}
-
-// Varint reads a signed integer.
-func (in *Reader) Varint() int64 {
-	if in.Failed {
-		return 0
-	}
-	v, n := binary.Varint(in.Rest)
-	if n <= 0 {
-		in.Failed = true
-		return 0
-	}
-	in.Rest = in.Rest[n:]
-	return v
-}
-
-// Bytes reads at most limit bytes, which alias the message.
-func (in *Reader) Bytes(limit uint64) []byte {
-	n := in.Uvarint()
-	if n > limit {
-		in.Failed = true
-	}
-	return in.Take(n)
-}
+// NewReader returns a reader at the start of a message.
+func NewReader(message []byte) *Reader { return &Reader{codec.Reader{Rest: message}} }
 
 // ServerID reads what AppendServerID wrote.
 func (in *Reader) ServerID() kv.ServerID {
@@ -180,7 +107,7 @@ func EncodeVote(term uint64, granted bool) []byte {
 
 // DecodeVote reads what EncodeVote wrote.
 func DecodeVote(data []byte) (term uint64, granted bool, err error) {
-	in := Reader{Rest: data}
+	in := NewReader(data)
 	in.Format()
 	term, granted = in.Uvarint(), in.Bool()
 	return term, granted, in.Done("vote")
