@@ -1,54 +1,40 @@
 package etcdapi
 
-import "iter"
+import (
+	"iter"
 
-// watchIndex finds the watches of a key without looking at most others. It files a watch under what both
-// ends of its range begin with, as all keys between them do. The zero value is empty.
+	"github.com/quorate-db/quorate/internal/prefixmap"
+)
+
+// watchIndex finds the watches of a key without looking at most others. The zero value is empty.
 type watchIndex struct {
-	byPrefix map[string]map[*watch]struct{}
-	lengths  map[int]int // how many prefixes have each length
-}
-
-func (n *watch) commonPrefix() []byte {
-	start, end, i := n.span.Start, n.span.End, 0
-	for i < len(start) && i < len(end) && start[i] == end[i] {
-		i++
-	}
-	return start[:i]
+	byPrefix prefixmap.Map[map[*watch]struct{}]
 }
 
 func (x *watchIndex) add(n *watch) {
-	if x.byPrefix == nil {
-		x.byPrefix, x.lengths = map[string]map[*watch]struct{}{}, map[int]int{}
+	prefix := prefixmap.CommonPrefix(n.span.Start, n.span.End)
+	watches := x.byPrefix.Get(prefix)
+	if watches == nil {
+		watches = map[*watch]struct{}{}
+		x.byPrefix.Set(prefix, watches)
 	}
-	prefix := n.commonPrefix()
-	if x.byPrefix[string(prefix)] == nil {
-		x.byPrefix[string(prefix)] = map[*watch]struct{}{}
-		x.lengths[len(prefix)]++
-	}
-	x.byPrefix[string(prefix)][n] = struct{}{}
+	watches[n] = struct{}{}
 }
 
-// remove removes a watch that was added.
 func (x *watchIndex) remove(n *watch) {
-	prefix := string(n.commonPrefix())
-	if delete(x.byPrefix[prefix], n); len(x.byPrefix[prefix]) > 0 {
-		return
-	}
-	delete(x.byPrefix, prefix)
-	if x.lengths[len(prefix)]--; x.lengths[len(prefix)] == 0 {
-		delete(x.lengths, len(prefix))
+	prefix := prefixmap.CommonPrefix(n.span.Start, n.span.End)
+	watches := x.byPrefix.Get(prefix)
+	delete(watches, n)
+	if len(watches) == 0 {
+		x.byPrefix.Delete(prefix)
 	}
 }
 
 // of returns the watches whose range has a key.
 func (x *watchIndex) of(key []byte) iter.Seq[*watch] {
 	return func(yield func(*watch) bool) {
-		for length := range x.lengths {
-			if length > len(key) {
-				continue
-			}
-			for n := range x.byPrefix[string(key[:length])] {
+		for _, watches := range x.byPrefix.Matching(key) {
+			for n := range watches {
 				if n.span.Contains(key) && !yield(n) {
 					return
 				}
@@ -59,7 +45,7 @@ func (x *watchIndex) of(key []byte) iter.Seq[*watch] {
 
 func (x *watchIndex) all() iter.Seq[*watch] {
 	return func(yield func(*watch) bool) {
-		for _, watches := range x.byPrefix {
+		for _, watches := range x.byPrefix.All() {
 			for n := range watches {
 				if !yield(n) {
 					return

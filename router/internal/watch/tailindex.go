@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/prefixmap"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -11,25 +12,18 @@ import (
 // zero value is empty.
 type tailIndex struct {
 	count    int
-	byPrefix map[string][]waitingTail // by what all keys of their ranges begin with
-	lengths  map[int]int              // of these prefixes, with their numbers
+	byPrefix prefixmap.Map[[]waitingTail]
 }
 
 func (x *tailIndex) add(w waitingTail) {
-	if x.byPrefix == nil {
-		x.byPrefix, x.lengths = map[string][]waitingTail{}, map[int]int{}
-	}
-	prefix := string(commonPrefix(w.tail.Start, w.tail.End))
-	if x.byPrefix[prefix] == nil {
-		x.lengths[len(prefix)]++
-	}
-	x.byPrefix[prefix] = append(x.byPrefix[prefix], w)
+	prefix := prefixmap.CommonPrefix(w.tail.Start, w.tail.End)
+	x.byPrefix.Set(prefix, append(x.byPrefix.Get(prefix), w))
 	x.count++
 }
 
 // take removes the tails for which due returns true. It looks at all of them.
 func (x *tailIndex) take(due func(*waitingTail) bool) (out []waitingTail) {
-	for prefix := range x.byPrefix {
+	for prefix := range x.byPrefix.All() {
 		out = x.takeFrom(out, prefix, due)
 	}
 	return out
@@ -37,12 +31,10 @@ func (x *tailIndex) take(due func(*waitingTail) bool) (out []waitingTail) {
 
 // takeKey removes the tails whose ranges contain a key, and that wait for changes.
 func (x *tailIndex) takeKey(key []byte) (out []waitingTail) {
-	for n := range x.lengths {
-		if n <= len(key) {
-			out = x.takeFrom(out, string(key[:n]), func(w *waitingTail) bool {
-				return w.since.IsZero() && kv.Span{Start: w.tail.Start, End: w.tail.End}.Contains(key)
-			})
-		}
+	for prefix := range x.byPrefix.Matching(key) {
+		out = x.takeFrom(out, string(prefix), func(w *waitingTail) bool {
+			return w.since.IsZero() && kv.Span{Start: w.tail.Start, End: w.tail.End}.Contains(key)
+		})
 	}
 	return out
 }
@@ -51,7 +43,7 @@ func (x *tailIndex) takeKey(key []byte) (out []waitingTail) {
 // request then tries to create the key. The other ones wait at least until a time.
 func (x *tailIndex) takeOldest(key []byte, until time.Time) []waitingTail {
 	var oldest time.Time
-	had := x.byPrefix[string(key)]
+	had := x.byPrefix.Get(string(key))
 	for i := range had {
 		w := &had[i]
 		if w.since.IsZero() {
@@ -76,7 +68,7 @@ func (x *tailIndex) takeOldest(key []byte, until time.Time) []waitingTail {
 
 // takeFrom moves tails with a prefix to out.
 func (x *tailIndex) takeFrom(out []waitingTail, prefix string, due func(*waitingTail) bool) []waitingTail {
-	had := x.byPrefix[prefix]
+	had := x.byPrefix.Get(prefix)
 	if had == nil {
 		return out
 	}
@@ -89,23 +81,10 @@ func (x *tailIndex) takeFrom(out []waitingTail, prefix string, due func(*waiting
 		return false
 	})
 	x.count -= len(out) - before
-	if x.byPrefix[prefix] = left; len(left) == 0 {
-		delete(x.byPrefix, prefix)
-		if x.lengths[len(prefix)]--; x.lengths[len(prefix)] == 0 {
-			delete(x.lengths, len(prefix))
-		}
+	if len(left) == 0 {
+		x.byPrefix.Delete(prefix)
+	} else {
+		x.byPrefix.Set(prefix, left)
 	}
 	return out
-}
-
-// commonPrefix returns bytes with which all keys of a range begin.
-func commonPrefix(start, end []byte) []byte {
-	n := 0
-	for n < len(start) && n < len(end) && start[n] == end[n] {
-		n++
-	}
-	if n < len(start) && n+1 == len(end) && start[n]+1 == end[n] {
-		n++ // the range ends where the keys with this prefix end
-	}
-	return start[:n]
 }
