@@ -7,8 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -148,7 +147,7 @@ func (k *Keeper) announce(host *raftnode.Host, mesh peer.Mesh) {
 
 // Admit returns an error if a leader must refuse a new request because it adds data, and there is no
 // room for that on this node or on a majority of the shard's voters.
-func (k *Keeper) Admit(r *raftnode.Replica, command []byte) error {
+func (k *Keeper) Admit(r *raftnode.Replica, p *proposal.Proposal) error {
 	err := k.reserve.forClients()
 	if err == nil && k.anyFull() && k.majorityFull(r.Status().Members) {
 		err = kv.Errorf(kv.CodeStorageFull, kv.OutcomeNotApplied, "most replicas of shard %s are on full disks: %s", r.ID().Shard, fullHelp)
@@ -157,8 +156,8 @@ func (k *Keeper) Admit(r *raftnode.Replica, command []byte) error {
 		return nil
 	}
 	// A lock does not show what its transaction writes. If that adds no data, its proposal skips this check.
-	var c kvpb.Command
-	if proto.Unmarshal(command, &c) != nil || c.Kind == kvpb.CommandKind_COMMAND_LOCK || addsData(&c) {
+	c := p.Command()
+	if c == nil || c.Kind == kvpb.CommandKind_COMMAND_LOCK || addsData(c) {
 		return err
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -86,21 +87,20 @@ func (m *Meter) Read(shard kv.ShardID, req *kvpb.ReadRequest, resp *kvpb.ReadRes
 	}
 }
 
-// Wrote counts an applied command by its transactions. command and answer are an encoded kvpb.Command
-// and its kvpb.Result.
-func (m *Meter) Wrote(shard kv.ShardID, command []byte, transactions uint32, answer []byte) {
-	if !fromClient(command) {
+// Wrote counts an applied command by its transactions. answer is its encoded kvpb.Result.
+func (m *Meter) Wrote(shard kv.ShardID, p *proposal.Proposal, answer []byte) {
+	if !fromClient(p.Data) {
 		return
 	}
-	m.of(shard).writes.Add(uint64(transactions))
-	weight := m.sample.draw(len(command))
+	m.of(shard).writes.Add(uint64(p.Versions))
+	weight := m.sample.draw(len(p.Data))
 	if weight == 0 {
 		return
 	}
-	var c kvpb.Command
+	c := p.Command()
 	var result kvpb.Result
-	if proto.Unmarshal(command, &c) == nil && proto.Unmarshal(answer, &result) == nil {
-		m.sample.add(usesOfCommand(&c, &result), weight)
+	if c != nil && proto.Unmarshal(answer, &result) == nil {
+		m.sample.add(usesOfCommand(c, &result), weight)
 	}
 }
 

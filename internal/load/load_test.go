@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -39,7 +40,8 @@ func (r *rig) get(key string, value []byte) {
 func (r *rig) apply(c *kvpb.Command, result *kvpb.Result) {
 	command, _ := proto.Marshal(c)
 	answer, _ := proto.Marshal(result)
-	r.Wrote(shard, command, uint32(max(1, len(c.Txns))), answer)
+	entry := kv.EntryCommand{Data: command, Versions: uint32(max(1, len(c.Txns)))}
+	r.Wrote(shard, &proposal.Proposal{EntryCommand: entry}, answer)
 }
 
 func (r *rig) txn(txn *kvpb.Txn, result *kvpb.TxnResult) {
@@ -255,7 +257,7 @@ func BenchmarkWrote(b *testing.B) {
 	command, _ := proto.Marshal(&kvpb.Command{Kind: kvpb.CommandKind_COMMAND_WRITE, Txns: []*kvpb.Txn{{Then: ops(kvpb.OpKind_OP_PUT, "some key")}}})
 	answer, _ := proto.Marshal(&kvpb.Result{Status: kvpb.Status_STATUS_OK, Txns: []*kvpb.TxnResult{{Status: kvpb.Status_STATUS_OK, Succeeded: true}}})
 	for b.Loop() {
-		m.Wrote(shard, command, 1, answer)
+		m.Wrote(shard, &proposal.Proposal{EntryCommand: kv.EntryCommand{Data: command, Versions: 1}}, answer)
 	}
 }
 

@@ -1,7 +1,12 @@
 // Package proposal defines the value in which a command travels from the router to a shard's leader.
 package proposal
 
-import "github.com/quorate-db/quorate/kv"
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
+)
 
 // Proposal is a command for a shard's log, with the conditions under which the leader appends it.
 type Proposal struct {
@@ -14,6 +19,20 @@ type Proposal struct {
 	// SkipDiskCheck makes the leader accept the command on a full disk. It is set for the steps of a
 	// transaction over several shards that adds no data, or that holds locks and therefore has to end.
 	SkipDiskCheck bool
+
+	decoded *kvpb.Command // nil until Command has succeeded
+}
+
+// Command returns the decoded command, nil if it is malformed. It decodes on first use, because most
+// proposals reach the log without that. Callers must change neither the result nor Data.
+func (p *Proposal) Command() *kvpb.Command {
+	if p.decoded == nil {
+		c := &kvpb.Command{}
+		if proto.Unmarshal(p.Data, c) == nil {
+			p.decoded = c
+		}
+	}
+	return p.decoded
 }
 
 // Pack returns After and SkipDiskCheck as one number, for the wire and for the released interfaces,

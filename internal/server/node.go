@@ -150,7 +150,7 @@ func (n *Node) open(ctx context.Context) error {
 		return err
 	}
 	n.control.Register()
-	local := n.shards.Local(n.disk.Admit)
+	local := n.shards.Local(n.disk.Admit, n.Level)
 	n.router = router.New(router.Options{
 		Self:    n.identity.Node(),
 		Local:   local,
@@ -167,7 +167,7 @@ func (n *Node) open(ctx context.Context) error {
 		RoundTrip: n.relay().RoundTrip,
 		Describe:  n.describeShard,
 		History:   n.history,
-		Expirer:   n.shards.Expirer(local, n.Level),
+		Expirer:   local.Expirer(),
 	})
 	n.router.Register()
 	n.disk.Start(n.host, n.mesh, n.queue.Crowded)

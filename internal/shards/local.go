@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/quorate-db/quorate/internal/load"
 	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
@@ -16,26 +18,40 @@ type Local struct {
 	host        *raftnode.Host
 	loads       *load.Meter
 	revocations *revocations
-	admit       func(*raftnode.Replica, []byte) error
+	admit       func(*raftnode.Replica, *proposal.Proposal) error
+	expirer     *expirer
 }
 
 // Submit has a shard apply a proposal, and returns the encoded result. It is router.Options.Propose.
+// Its steps share one decoding of the command.
 func (l Local) Submit(ctx context.Context, shard kv.ShardID, p proposal.Proposal) ([]byte, error) {
 	r, err := l.replica(shard)
 	if err != nil {
 		return nil, err
 	}
-	// If this node does not lead, the replica's error names the leader.
+	// 1. Delete the overdue keys that the command would find.
+	if err := l.expirer.expireFor(ctx, shard, &p); err != nil {
+		return nil, err
+	}
+	// 2. Refuse new data if the disks are full. A follower skips this, so that step 4 names the leader.
 	if leader, _ := r.Leader(); leader == r.ID().Node && !p.SkipDiskCheck {
-		if err := l.admit(r, p.Data); err != nil {
+		if err := l.admit(r, &p); err != nil {
 			return nil, err
 		}
 	}
-	result, err := l.revocations.propose(ctx, r, p)
-	if err == nil {
-		l.loads.Wrote(shard, p.Data, p.Versions, result)
+	// 3. Refuse a lock that would be in the way of a waiting revocation.
+	if refusal := l.revocations.refuseLock(shard, &p); refusal != nil {
+		return proto.Marshal(refusal)
 	}
-	return result, err
+	// 4. Append the command to the log, and wait until it is applied.
+	result, err := r.ProposeCommand(ctx, p.EntryCommand, p.After)
+	if err != nil {
+		return nil, err
+	}
+	// 5. Record revocations that have met a lock, and count the load.
+	l.revocations.observe(r, &p, result)
+	l.loads.Wrote(shard, &p, result)
+	return result, nil
 }
 
 func (l Local) Propose(ctx context.Context, shard kv.ShardID, command []byte, versions uint32) ([]byte, error) {

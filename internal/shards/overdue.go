@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/raftnode"
@@ -41,9 +42,7 @@ type shardExpiry struct {
 }
 
 // Expirer returns what deletes overdue keys before a request would find them.
-func (s *Set) Expirer(local router.Local, level func() kv.Level) router.Expirer {
-	return &expirer{host: s.host, local: local, level: level, now: s.now, start: time.Now()}
-}
+func (l Local) Expirer() router.Expirer { return l.expirer }
 
 func (e *expirer) of(shard kv.ShardID) *shardExpiry {
 	if s, ok := e.shards.Load(shard); ok {
@@ -81,19 +80,21 @@ func (e *expirer) begin(shard kv.ShardID, delay time.Duration) *expiring {
 	return nil
 }
 
-// BeforeWrite implements router.Expirer.
-func (e *expirer) BeforeWrite(ctx context.Context, shard kv.ShardID, command kv.EntryCommand) error {
-	var c kvpb.Command
+// BeforeWrite implements router.Expirer. It leaves the work to Local.Submit, which the router calls next.
+func (e *expirer) BeforeWrite(context.Context, kv.ShardID, kv.EntryCommand) error { return nil }
+
+// expireFor has the shard delete the overdue keys that a proposal would find.
+func (e *expirer) expireFor(ctx context.Context, shard kv.ShardID, p *proposal.Proposal) error {
 	delay := kv.ExpiryDelayMax
-	decode := func() bool { return c.Kind != 0 || proto.Unmarshal(command.Data, &c) == nil }
-	if command.Format >= kv.EntryFormat3 && decode() && slices.ContainsFunc(c.Txns, kv.KeepsExpiry) {
+	if p.Format >= kv.EntryFormat3 && slices.ContainsFunc(p.Command().GetTxns(), kv.KeepsExpiry) {
 		delay = 0 // or the window of a rate limiter would last up to a second longer
 	}
 	x := e.begin(shard, delay)
 	if x == nil {
 		return nil
 	}
-	if decode() && c.Kind == kvpb.CommandKind_COMMAND_UNLOCK {
+	c := p.Command()
+	if c.GetKind() == kvpb.CommandKind_COMMAND_UNLOCK {
 		x.noteUnlock(c.Attempt)
 		return nil
 	}
@@ -114,10 +115,10 @@ func (e *expirer) BeforeWrite(ctx context.Context, shard kv.ShardID, command kv.
 		x.state.awaited.Store(n)
 	}
 	return x.expire(ctx, func(beforeMs int64) ([][]byte, bool, error) {
-		if !decode() {
+		if c == nil {
 			return nil, false, nil // the shard refuses it
 		}
-		keys, ranged := keysOfCommand(&c)
+		keys, ranged := keysOfCommand(c)
 		keys, err := x.machine.Expired(keys, beforeMs)
 		return keys, ranged, err
 	})

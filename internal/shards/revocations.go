@@ -66,7 +66,10 @@ func (s *sweeper) revoke(ctx context.Context, r *raftnode.Replica, c *kvpb.Comma
 		if s.level() >= kv.Level4 {
 			command.Format = kv.EntryFormat4
 		}
-		data, err = s.revocations.propose(ctx, r, proposal.Proposal{EntryCommand: command})
+		data, err = r.ProposeCommand(ctx, command, 0)
+		if err == nil {
+			s.revocations.observe(r, &proposal.Proposal{EntryCommand: command}, data)
+		}
 	}
 	var result kvpb.Result
 	if err == nil {
@@ -106,29 +109,34 @@ func (w *revocations) any() bool {
 	return until != nil && time.Now().Before(*until)
 }
 
-// propose is r.ProposeCommand, but refuses locks that would be in the way of a revocation.
-func (w *revocations) propose(ctx context.Context, r *raftnode.Replica, p proposal.Proposal) ([]byte, error) {
-	var c kvpb.Command
-	shard := r.ID().Shard
-	if w.any() && firstField(p.Data) == uint64(kvpb.CommandKind_COMMAND_LOCK) && proto.Unmarshal(p.Data, &c) == nil {
-		if lock := w.before(shard, c.Attempt, time.Now()); lock != nil {
-			return proto.Marshal(&kvpb.Result{Status: kvpb.Status_STATUS_LOCKED, Detail: "the lease of a key is being revoked", Attempt: lock})
-		}
+// refuseLock returns the answer to a lock that would be in the way of a revocation, nil for any other
+// proposal.
+func (w *revocations) refuseLock(shard kv.ShardID, p *proposal.Proposal) *kvpb.Result {
+	if !w.any() || firstField(p.Data) != uint64(kvpb.CommandKind_COMMAND_LOCK) || p.Command() == nil {
+		return nil
 	}
-	answer, err := r.ProposeCommand(ctx, p.EntryCommand, p.After)
+	lock := w.before(shard, p.Command().Attempt, time.Now())
+	if lock == nil {
+		return nil
+	}
+	return &kvpb.Result{Status: kvpb.Status_STATUS_LOCKED, Detail: "the lease of a key is being revoked", Attempt: lock}
+}
+
+// observe records whether the revocations of an applied proposal have met a lock.
+func (w *revocations) observe(r *raftnode.Replica, p *proposal.Proposal, answer []byte) {
 	locked := firstField(answer) == uint64(kvpb.Status_STATUS_LOCKED)
+	if p.Format < kv.EntryFormat3 || !locked && !w.any() {
+		return
+	}
 	var result kvpb.Result
-	if err != nil || p.Format < kv.EntryFormat3 || !locked && !w.any() {
-		return answer, err
+	if proto.Unmarshal(answer, &result) != nil {
+		return
 	}
-	if proto.Unmarshal(p.Data, &c) != nil || proto.Unmarshal(answer, &result) != nil {
-		return answer, nil
-	}
-	for _, txn := range c.Txns {
+	for _, txn := range p.Command().GetTxns() {
 		if len(txn.Then) == 0 || txn.Then[0].Kind != kvpb.OpKind_OP_REVOKE {
 			continue
 		}
-		lease, met := leaseOf{shard, txn.Then[0].Lease}, revocation{}
+		lease, met := leaseOf{r.ID().Shard, txn.Then[0].Lease}, revocation{}
 		if m, ok := r.Machine().(Machine); ok && locked {
 			for _, l := range m.Read(&kvpb.ReadRequest{Leases: &kvpb.LeaseQuery{Id: lease.id, Keys: true}}).Leases {
 				met = revocation{l.Keys, result.Attempt, time.Now().Add(precedenceTime)}
@@ -136,7 +144,6 @@ func (w *revocations) propose(ctx context.Context, r *raftnode.Replica, p propos
 		}
 		w.note(lease, met)
 	}
-	return answer, nil
 }
 
 // firstField returns the kind of an encoded command or the status of a result, without decoding the rest.

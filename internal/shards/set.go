@@ -8,6 +8,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/quorate-db/quorate/internal/load"
+	"github.com/quorate-db/quorate/internal/proposal"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -109,8 +110,11 @@ func (s *Set) Replica(shard kv.ShardID) (*raftnode.Replica, Machine, error) {
 
 // Local returns the replicas as the router sees them. admit refuses a new command that this node
 // would propose if the disks have no room for it.
-func (s *Set) Local(admit func(r *raftnode.Replica, command []byte) error) Local {
-	return Local{s.host, s.loads, &s.revocations, admit}
+func (s *Set) Local(admit func(*raftnode.Replica, *proposal.Proposal) error, level func() kv.Level) Local {
+	e := &expirer{host: s.host, level: level, now: s.now, start: time.Now()}
+	local := Local{s.host, s.loads, &s.revocations, admit, e}
+	e.local = local
+	return local
 }
 
 // Replicas returns the replicas as the control plane sees them.
