@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quorate-db/quorate/internal/invariants"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -129,6 +130,9 @@ func (r *Replica) applyOnce(run applyRun, right *Replica) (events []ShapeEvent, 
 	}
 	if !moved {
 		return nil, nil
+	}
+	if invariants.Enabled {
+		assertStep(r.current.Load(), &a.st)
 	}
 	key := stateKey(r.shard)
 	a.vbuf = sealedState(a.vbuf, key, &a.st)

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/invariants"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -178,6 +179,9 @@ func (a *sweepApplier) sweepVersions(left *int) (more bool, err error) {
 		change, err := decodeChange(d.content)
 		if err != nil {
 			return false, err
+		}
+		if invariants.Enabled && kv.Version(d.n) >= f.horizon {
+			invariants.Violated("S6", "collecting the change at %d, but the horizon is %d", d.n, f.horizon)
 		}
 		if change.prevVersion != 0 && !change.touched {
 			a.kbuf = dataKey(a.kbuf[:0], space, d.key, change.prevVersion)

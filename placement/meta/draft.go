@@ -1,6 +1,10 @@
 package meta
 
-import "github.com/quorate-db/quorate/placement/metapb"
+import (
+	"github.com/quorate-db/quorate/internal/invariants"
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/placement/metapb"
+)
 
 // draft is the next State while one command builds it. Only its methods change a state.
 //
@@ -20,6 +24,9 @@ func (s *State) command(c *metapb.Command, at int64) (*State, *metapb.Result) {
 	if result.Error != nil || next.unchanged {
 		return s, result
 	}
+	if invariants.Enabled {
+		assertStep(s, &next.State)
+	}
 	return &next.State, result
 }
 
@@ -28,4 +35,24 @@ func (s *State) command(c *metapb.Command, at int64) (*State, *metapb.Result) {
 func (s *draft) noChange(result *metapb.Result) *metapb.Result {
 	s.unchanged = true
 	return result
+}
+
+// assertStep checks the state that a command has made against the state before it.
+func assertStep(old, s *State) {
+	if err := s.segments.check(); err != nil {
+		invariants.Violated("P1", "%v", err)
+	}
+	if s.nextShard < old.nextShard || s.nextOrdinal < old.nextOrdinal || len(s.nodes) < len(old.nodes) {
+		invariants.Violated("P3", "a shard id, an ordinal or the id of a node can be used again")
+	}
+	for _, was := range old.shards {
+		now := s.Shard(kv.ShardID(was.Current.Shard))
+		if now != nil && now.NextIncarnation < was.NextIncarnation {
+			invariants.Violated("P12", "the next incarnation of shard %d fell from %d to %d",
+				was.Current.Shard, was.NextIncarnation, now.NextIncarnation)
+		}
+	}
+	if old.tokens.bootstrapped && !s.tokens.bootstrapped {
+		invariants.Violated("P13", "the first token can be created again")
+	}
 }

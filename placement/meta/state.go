@@ -55,7 +55,7 @@ func (s *State) Level() kv.Level { return kv.Level(s.EntryFormat()) }
 
 // firstLevel reports whether commands are applied as the release of kv.Level1 applied them. Nodes
 // replay its log from different snapshots, and must arrive at the same state.
-func (s *draft) firstLevel() bool { return s.Level() == kv.Level1 }
+func (s *State) firstLevel() bool { return s.Level() == kv.Level1 }
 
 // FoundedAtLevel1 reports whether the release of kv.Level1 founded the cluster. Its settings had no
 // history.

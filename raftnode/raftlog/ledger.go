@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate-db/quorate/internal/invariants"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -113,6 +114,9 @@ func (l *ledger) append(logs []*raft.Log, store func(after run) error) error {
 		return err
 	}
 	l.mu.Lock()
+	if invariants.Enabled && l.run != before {
+		invariants.Violated("L2", "the run changed from %v to %v during an append", before, l.run)
+	}
 	l.run = after // only now: L4
 	l.mu.Unlock()
 	return nil
