@@ -86,6 +86,17 @@ func (o *overlay) add(t *touched) {
 }
 
 // recordApplier reads and writes the records of keys.
+//
+// A command must see the writes of earlier commands in its batch, but a batch that can be read is
+// slower to fill. So a key is looked up in four layers, from the newest to the oldest:
+//
+//  1. The overlay has the changes of the current transaction. A refused transaction leaves no trace,
+//     because only commitTxn passes them on, to the batch and to layer 2.
+//  2. heads has every key that this batch has looked up or written.
+//  3. The cache has keys as earlier batches left them. It gets the heads after the batch is committed.
+//  4. The engine has everything from before this batch.
+//
+// Only commands that walk over ranges or the rows of a keyspace need an indexed batch.
 type recordApplier struct {
 	*applyBatch
 	it    engine.Iterator      // over the engine as it was before the call; nil until needed

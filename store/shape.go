@@ -274,6 +274,11 @@ func (a *shapeApplier) splitsAt(key []byte) (*kvpb.Result, error) {
 
 // split moves the range from the key on to a child (protocols.md rule 9: a split writes both
 // halves at once).
+//
+// No record is copied: the child's pieces refer to the parent's spaces. Neither are the keys counted
+// here, which would stall the log. The leader counts the right half after SPLIT_PREPARE, while apply
+// sums the changes to that half in st.prepared. Together they are the child's counters, and the parent
+// keeps the rest. A request id belongs to no key, so both halves keep reading the old homes (S10).
 func (a *shapeApplier) split(ch *kvpb.ShapeChange) (*kvpb.Result, error) {
 	st := &a.st
 	if st.sibling.GetShard() == ch.Child.Shard {
