@@ -10,11 +10,18 @@ import (
 // TestHeadCache compares the cache with a map. It may have forgotten a key, but never has an old
 // state, and keeps nearly all keys as long as they fit.
 func TestHeadCache(t *testing.T) {
-	for _, keys := range []uint64{100, headShares * headSlotsMost / 4, 2 * headShares * headSlotsMost} {
+	shares := uint64(headShares)
+	if testing.Short() {
+		shares = 1 // fewer keys then fill the cache
+	}
+	slots := shares * headSlotsMost
+	for _, keys := range []uint64{100, slots / 4, 2 * slots} {
 		c, twin := newHeadCache(), map[uint64]head{}
 		random := rand.New(rand.NewPCG(keys, 1))
 		name := func(key uint64) headPlace {
-			return c.place(dataKey(nil, key%3, []byte{byte(key), byte(key >> 8), byte(key >> 16)}, 0))
+			at := c.place(dataKey(nil, key%3, []byte{byte(key), byte(key >> 8), byte(key >> 16)}, 0))
+			at.lo = at.lo - at.lo%headShares + at.lo%shares
+			return at
 		}
 		for v := range 2 * keys {
 			key := random.Uint64N(keys)
@@ -36,7 +43,7 @@ func TestHeadCache(t *testing.T) {
 				t.Fatalf("key %d: %+v, want %+v", key, got, want)
 			}
 		}
-		if least := min(len(twin), headShares*headSlotsMost) * 9 / 10; found < least {
+		if least := min(len(twin), int(slots)) * 9 / 10; found < least {
 			t.Errorf("%d of %d keys are known, want %d", found, len(twin), least)
 		}
 	}

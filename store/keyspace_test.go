@@ -338,6 +338,9 @@ func TestKeyspaceIsDropped(t *testing.T) {
 
 // A lease has no more keys than one revision can delete.
 func TestKeyspaceLimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes as many keys as one revision can hold")
+	}
 	s := newPlain(t)
 	s.rules(&kvpb.Keyspace{Name: "k", Stage: kvpb.KeyspaceStage_STAGE_OPEN, QuotaBytes: kv.QuotaBytesDefault})
 	s.do(0, grant(1, 2000))
