@@ -1,11 +1,11 @@
 package httpd
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"net"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/gateway"
@@ -51,18 +51,19 @@ func (s *Server) onState(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// full returns the answer to a connection for which there is no place. It fits into any
+// connectionRefusal returns the answer to a connection for which there is no place. It fits into any
 // socket's buffer, so that writing it does not block.
-func full(detail, cluster string) []byte {
-	p := refusal(kv.CodeOverloaded, detail)
+func (s *Server) connectionRefusal(detail string) []byte {
 	id := timing.NewID()
-	body := p.appendJSON(nil, id)
-	head := "HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/problem+json\r\nCache-Control: no-store\r\nCross-Origin-Resource-Policy: same-origin\r\nRetry-After: 1\r\nConnection: close\r\n"
-	if cluster != "" {
-		head += headerCluster + ": " + cluster + "\r\n"
-	}
-	head += headerRequestID + ": " + id + "\r\nContent-Length: " + strconv.Itoa(len(body)) + "\r\n\r\n"
-	return append([]byte(head), body...)
+	body := refusal(kv.CodeOverloaded, detail).appendJSON(nil, id)
+	h := http.Header{"Connection": headerClose}
+	s.setCommonHeaders(h, id)
+	setProblemHeaders(h, http.StatusTooManyRequests, body)
+	out := bytes.NewBufferString("HTTP/1.1 429 Too Many Requests\r\n")
+	_ = h.Write(out) // writing to a buffer cannot fail
+	out.WriteString("\r\n")
+	out.Write(body)
+	return out.Bytes()
 }
 
 // admitOrRefuse reports whether a connection has a place, and answers and closes one that
@@ -75,7 +76,7 @@ func (s *Server) admitOrRefuse(conn net.Conn) bool {
 		return true
 	}
 	if conn.SetWriteDeadline(time.Now().Add(time.Second)) == nil {
-		_, _ = conn.Write(full(detail, s.clusterID()))
+		_, _ = conn.Write(s.connectionRefusal(detail))
 	}
 	_ = conn.Close()
 	return false

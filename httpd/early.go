@@ -2,7 +2,6 @@ package httpd
 
 import (
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -60,14 +59,8 @@ func (s *Server) refuseEarly(w http.ResponseWriter, r *http.Request, e *endpoint
 	defer s.pool.Put(x)
 	id, p := timing.NewID(), problem{err: err}
 	x.buf = p.appendJSON(x.buf[:0], id)
-	values := []string{id, strconv.Itoa(len(x.buf))}
-	h := w.Header()
-	h[headerRequestID], h["Content-Length"] = values[:1:1], values[1:]
-	h["Content-Type"], h["Retry-After"], h["Cache-Control"] = headerProblem, headerRetryAfter, headerNoStore
-	h["X-Content-Type-Options"], h["Cross-Origin-Resource-Policy"] = headerNoSniff, headerSameOrigin
-	if cluster := s.clusterHeader(); cluster != nil {
-		h[headerCluster] = cluster
-	}
+	s.setCommonHeaders(w.Header(), id)
+	setProblemHeaders(w.Header(), http.StatusTooManyRequests, x.buf)
 	w.WriteHeader(http.StatusTooManyRequests)
 	n, _ := w.Write(x.buf) // an error means that the client is gone
 	x.buf = x.buf[:0]

@@ -86,11 +86,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x.early = turn
 	x.w, x.r, x.method, x.id = w, r, r.Method, timing.NewID()
 	defer s.finish(x, started)
-	w.Header()[headerRequestID] = []string{x.id}
-	w.Header()["Cross-Origin-Resource-Policy"] = headerSameOrigin
-	if id := s.clusterHeader(); id != nil {
-		w.Header()[headerCluster] = id
-	}
+	s.setCommonHeaders(w.Header(), x.id)
 	if e := endpointOf(x); e != nil {
 		x.route = e.route
 		e.serve(x, started)
@@ -116,6 +112,15 @@ func endpointOf(x *exchange) *endpoint {
 		}
 	}
 	return s.pages[path]
+}
+
+// setCommonHeaders sets the headers of every response.
+func (s *Server) setCommonHeaders(h http.Header, requestID string) {
+	h[headerRequestID] = []string{requestID}
+	h["Cross-Origin-Resource-Policy"] = headerSameOrigin
+	if cluster := s.clusterHeader(); cluster != nil {
+		h[headerCluster] = cluster
+	}
 }
 
 // finish recovers a handler's panic, reports the request and recycles x.

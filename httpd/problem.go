@@ -203,6 +203,17 @@ func (p *problem) appendMembers(b []byte) []byte {
 	return b
 }
 
+// setProblemHeaders sets the headers of every response whose body is a problem.
+func setProblemHeaders(h http.Header, status int, body []byte) {
+	h["Content-Type"] = headerProblem
+	h["Content-Length"] = []string{strconv.Itoa(len(body))} // or a flush would send it in chunks
+	h["Cache-Control"] = headerNoStore
+	h["X-Content-Type-Options"] = headerNoSniff
+	if status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable {
+		h["Retry-After"] = headerRetryAfter
+	}
+}
+
 // fail answers with a problem. Nothing of the response was written before.
 func (x *exchange) fail(err error) {
 	read := x.method == http.MethodGet || x.method == http.MethodHead || x.readOnly
@@ -218,14 +229,10 @@ func (x *exchange) fail(err error) {
 	h := x.w.Header()
 	// A header of the body that the handler did not write.
 	delete(h, "Content-Security-Policy")
-	h["Content-Type"] = headerProblem
-	h["Cache-Control"] = headerNoStore
-	h["X-Content-Type-Options"] = headerNoSniff
-	if status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable {
-		h["Retry-After"] = headerRetryAfter
-		if p.seconds > 1 {
-			h["Retry-After"] = []string{strconv.Itoa(p.seconds)}
-		}
+	x.buf = p.appendJSON(x.buf[:0], x.id)
+	setProblemHeaders(h, status, x.buf)
+	if h["Retry-After"] != nil && p.seconds > 1 {
+		h["Retry-After"] = []string{strconv.Itoa(p.seconds)}
 	}
 	if status == http.StatusUnauthorized {
 		h["Www-Authenticate"] = headerChallenge
@@ -245,8 +252,6 @@ func (x *exchange) fail(err error) {
 	if (p.close || x.bodyAhead()) && x.r.ProtoMajor == 1 { // HTTP/2 would end with all streams of the connection
 		h["Connection"] = headerClose
 	}
-	x.buf = p.appendJSON(x.buf[:0], x.id)
-	h["Content-Length"] = []string{strconv.Itoa(len(x.buf))} // or a flush would send it in chunks
 	x.WriteHeader(status)
 	x.writeBody(x.buf)
 }
