@@ -192,7 +192,7 @@ func (c *conn) checkClientGone() {
 	if c.state.Load() != stateBusy {
 		return
 	}
-	if peerGone(c.tcp) {
+	if socket.AtEOF(c.tcp) {
 		c.cancel()
 		return
 	}

@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/socket"
 	"github.com/quorate-db/quorate/internal/task"
 )
 
@@ -155,7 +156,7 @@ func (s *Server) accept(l net.Listener, rest *handoff) error {
 		case err == nil:
 			backoff.Reset()
 		case s.closing.Load():
-			for _, nc := range waiting(l) {
+			for _, nc := range socket.Backlog(l) {
 				s.take(nc, rest)
 			}
 			return nil

@@ -1,6 +1,6 @@
 //go:build unix
 
-package h1
+package socket
 
 import (
 	"errors"
@@ -9,9 +9,9 @@ import (
 	"syscall"
 )
 
-// peerGone reports whether the other end has closed the connection, without reading
-// from it.
-func peerGone(nc *net.TCPConn) bool {
+// AtEOF reports whether the other end has closed the connection, without reading
+// from it. Unlike ClosedByPeer, it reports false while bytes are unread.
+func AtEOF(nc *net.TCPConn) bool {
 	raw, err := nc.SyscallConn()
 	if err != nil {
 		return true
@@ -31,9 +31,9 @@ func peerGone(nc *net.TCPConn) bool {
 	return gone || err != nil
 }
 
-// waiting returns the connections that the kernel has accepted for a listener and that
+// Backlog returns the connections that the kernel has accepted for a listener and that
 // Accept has not returned.
-func waiting(l net.Listener) []net.Conn {
+func Backlog(l net.Listener) []net.Conn {
 	tcp, ok := l.(*net.TCPListener)
 	if !ok {
 		return nil
