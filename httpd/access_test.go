@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/gorilla/mux"
 
@@ -400,10 +399,9 @@ func TestRevocationEndsAWait(t *testing.T) {
 	answers := make(chan answer, 1)
 	go func() { answers <- g.as("waits", "GET", "/v1/events?wait=9s", "") }()
 	waitFor(t, func() bool { _, _, streams := g.server.InFlight(); return streams == 1 })
-	begun := time.Now()
 	_, _ = g.access.RevokeToken(t.Context(), id)
-	if a := <-answers; a.status != 401 || time.Since(begun) > 5*time.Second {
-		t.Errorf("%d after %s", a.status, time.Since(begun))
+	if a := <-answers; a.status != 401 { // a wait that runs out is answered with 200
+		t.Errorf("status %d, want 401", a.status)
 	}
 }
 

@@ -49,14 +49,6 @@ var parsedDocument = sync.OnceValue(func() *document {
 	return &d
 })
 
-func TestDocumentIsValid(t *testing.T) {
-	if ok, errs := contract().ValidateDocument(); !ok {
-		for _, e := range errs {
-			t.Errorf("%s: %s %v", e.Message, e.Reason, e.SchemaValidationErrors)
-		}
-	}
-}
-
 // beyondContract are methods that OpenAPI has no words for.
 var beyondContract = map[string]bool{"LOCK": true, "UNLOCK": true}
 
@@ -200,7 +192,7 @@ func (r *rig) validateLines(req *http.Request, resp *http.Response, body []byte)
 	as.Header = resp.Header.Clone()
 	as.Header.Set("Content-Type", "application/json")
 	as.Body = io.NopCloser(strings.NewReader(text))
-	if ok, errs := contract().ValidateHttpResponse(req, &as); !ok {
+	if errs := responseBreaches(req, &as); len(errs) > 0 {
 		r.t.Errorf("the lines break the contract: %v", errs[0])
 	}
 }

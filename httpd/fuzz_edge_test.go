@@ -54,7 +54,7 @@ func FuzzParameters(f *testing.F) {
 			return // the validator does not know it
 		}
 		valid := httptest.NewRequest(route.method, route.path, nil)
-		if ok, errs := contract().ValidateHttpResponse(valid, w.Result()); !ok {
+		if errs := responseBreaches(valid, w.Result()); len(errs) > 0 {
 			t.Errorf("%s %s?%s, %s: %q: %d %s: %v", route.method, route.path, query, name, value, w.Code, w.Body, errs)
 		}
 	})

@@ -3,38 +3,20 @@ package httpd
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/pb33f/libopenapi"
-	validator "github.com/pb33f/libopenapi-validator"
 	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
-
-// contract validates traffic against the OpenAPI document. It is built once: the
-// document does not change.
-var contract = sync.OnceValue(func() validator.Validator {
-	doc, err := libopenapi.NewDocument(openAPIDocument())
-	if err != nil {
-		panic(err)
-	}
-	v, errs := validator.NewValidator(doc)
-	if len(errs) > 0 {
-		panic(errs[0])
-	}
-	return v
-})
 
 // rig is a server on a real listener, and a client that holds every exchange to
 // the contract.
@@ -144,7 +126,6 @@ func (r *rig) validate(req *http.Request, body string, resp *http.Response, resp
 	if beyondContract[req.Method] {
 		return
 	}
-	v := contract()
 	vreq := req.Clone(context.Background())
 	vreq.Body = io.NopCloser(strings.NewReader(body))
 	path := vreq.URL.Path
@@ -171,21 +152,13 @@ func (r *rig) validate(req *http.Request, body string, resp *http.Response, resp
 		return
 	}
 	if !slices.Contains(refused, resp.StatusCode) {
-		if ok, errs := v.ValidateHttpRequest(vreq); !ok {
-			for _, e := range errs {
-				r.t.Errorf("request %s %.80s was answered %d but breaks the contract: %s: %s", req.Method, req.URL, resp.StatusCode, e.Message, e.Reason)
-			}
+		for _, breach := range requestBreaches(vreq) {
+			r.t.Errorf("request %s %.80s was answered %d but breaks the contract: %s", req.Method, req.URL, resp.StatusCode, breach)
 		}
 		vreq.Body = io.NopCloser(strings.NewReader(body))
 	}
-	if ok, errs := v.ValidateHttpResponse(vreq, &vresp); !ok {
-		for _, e := range errs {
-			detail := ""
-			for _, s := range e.SchemaValidationErrors {
-				detail += fmt.Sprintf("\n  %s: %s", s.FieldPath, s.Reason)
-			}
-			r.t.Errorf("response %d to %s %.80s breaks the contract: %s: %s%s\n%.300s", resp.StatusCode, req.Method, req.URL, e.Message, e.Reason, detail, respBody)
-		}
+	for _, breach := range responseBreaches(vreq, &vresp) {
+		r.t.Errorf("response %d to %s %.80s breaks the contract: %s\n%.300s", resp.StatusCode, req.Method, req.URL, breach, respBody)
 	}
 	r.validateHeaders(vreq, &vresp)
 }

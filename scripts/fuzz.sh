@@ -32,7 +32,7 @@ name() { printf '%s' "${1#./}" | tr / -; }
 build() {
   local dir
   fuzz_targets | cut -d' ' -f1 | uniq | while read -r dir; do
-    go test -c -gcflags "$(go list -m)/...=-d=libfuzzer" -ldflags '-s -w' -o "$logs/$(name "$dir").test" "$dir" </dev/null
+    go test -c -tags "$tags,contract" -gcflags "$(go list -m)/...=-d=libfuzzer" -ldflags '-s -w' -o "$logs/$(name "$dir").test" "$dir" </dev/null
   done
 }
 

@@ -47,10 +47,10 @@ step_short() { go_test -p "$at_once" -short -timeout 10m $(all_but '/testing/sim
 step_smoke() { processes -timeout 4m -run '^TestSmoke$' ./test/blackbox; }
 
 step_lint() {
-  go vet -tags "$tags,blackbox,docker" ./...
+  go vet -tags "$tags,blackbox,docker,contract" ./...
   go vet -tags "$tags,planted" ./raftnode/... ./store/... ./internal/testing/sim/...
   # With the tests' build tags; otherwise code that only they use is reported as unused.
-  "$(tool staticcheck)" -tags "$tags,blackbox,docker" ./...
+  "$(tool staticcheck)" -tags "$tags,blackbox,docker,contract" ./...
   go mod tidy -diff
   go -C test/browser vet ./...
   go -C test/browser mod tidy -diff
@@ -91,7 +91,10 @@ step_planted() {
 
 step_fuzz() { ./scripts/fuzz.sh 3s; }
 
-step_openapi() { binary && ./scripts/openapi.sh; }
+step_openapi() {
+  go_test -timeout 5m -tags "$tags,contract" ./httpd
+  binary && ./scripts/openapi.sh
+}
 
 step_upgrade() { binary && ./scripts/upgrade.sh; }
 
