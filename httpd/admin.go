@@ -8,8 +8,17 @@ import (
 	"github.com/quorate-db/quorate/kv/api"
 )
 
+// controlExchange is an exchange of the cluster API. It adds what the handlers of keys must not need:
+// the control plane, and the nodes, shards and operations that a request names.
+type controlExchange struct{ *exchange }
+
+// controlHandler serves a route of the cluster API.
+type controlHandler func(controlExchange) error
+
+func (h controlHandler) serve(x *exchange) error { return h(controlExchange{x}) }
+
 // admin returns the control plane of this node.
-func (x *exchange) admin() (Admin, error) {
+func (x controlExchange) admin() (Admin, error) {
 	if x.s.opts.Admin == nil {
 		return nil, x.refused(kv.CodeUnavailable, "this node has no control plane")
 	}
@@ -27,7 +36,7 @@ func (x *exchange) refused(code kv.Code, detail string) *kv.Error {
 
 // change checks a request without a body that changes the cluster. Call it after taking all
 // parameters.
-func (x *exchange) change() (Admin, error) {
+func (x controlExchange) change() (Admin, error) {
 	if err := x.plain(); err != nil {
 		return nil, err
 	}
@@ -44,19 +53,19 @@ func (x *exchange) replyWith(status int, v any) error {
 }
 
 // replyOperation answers with a running operation and its location.
-func (x *exchange) replyOperation(o *kv.Operation) error {
+func (x controlExchange) replyOperation(o *kv.Operation) error {
 	x.locate(o)
 	return x.replyWith(http.StatusAccepted, api.OperationOf(o))
 }
 
 // locate sets the Location header to an operation.
-func (x *exchange) locate(o *kv.Operation) {
+func (x controlExchange) locate(o *kv.Operation) {
 	x.w.Header()["Location"] = []string{"/v1/operations/" + strconv.FormatUint(o.ID, 10)}
 }
 
 // node finds a node by its id or its name. Sixteen hexadecimal digits are an id;
 // anything else is looked for among the names first.
-func (x *exchange) node(word string) (*kv.NodeInfo, error) {
+func (x controlExchange) node(word string) (*kv.NodeInfo, error) {
 	nodes, err := x.s.opts.Cluster.Nodes(x.ctx())
 	if err != nil {
 		return nil, x.notBegun(err)
@@ -81,10 +90,10 @@ func (x *exchange) node(word string) (*kv.NodeInfo, error) {
 }
 
 // pathNode finds the node that the path names.
-func (x *exchange) pathNode() (*kv.NodeInfo, error) { return x.node(x.match.Vars["id"]) }
+func (x controlExchange) pathNode() (*kv.NodeInfo, error) { return x.node(x.match.Vars["id"]) }
 
 // queryNode finds the node that a parameter names.
-func (x *exchange) queryNode(name string) (kv.NodeID, error) {
+func (x controlExchange) queryNode(name string) (kv.NodeID, error) {
 	word, ok := x.query.take(name)
 	if !ok || word == "" {
 		return 0, invalid("query: " + name + ": want a node's id or name")
@@ -97,7 +106,7 @@ func (x *exchange) queryNode(name string) (kv.NodeID, error) {
 }
 
 // pathNumber returns the id in the path, which is never 0.
-func (x *exchange) pathNumber(what string) (uint64, error) {
+func (x controlExchange) pathNumber(what string) (uint64, error) {
 	id, err := strconv.ParseUint(x.match.Vars["id"], 10, 64)
 	if err != nil || id == 0 {
 		return 0, invalid(what + ": want a decimal number")
@@ -106,7 +115,7 @@ func (x *exchange) pathNumber(what string) (uint64, error) {
 }
 
 // changeNode and changeShard call change, and return the node or shard that the path names.
-func (x *exchange) changeNode() (Admin, *kv.NodeInfo, error) {
+func (x controlExchange) changeNode() (Admin, *kv.NodeInfo, error) {
 	admin, err := x.change()
 	if err != nil {
 		return nil, nil, err
@@ -115,7 +124,7 @@ func (x *exchange) changeNode() (Admin, *kv.NodeInfo, error) {
 	return admin, n, err
 }
 
-func (x *exchange) changeShard() (Admin, kv.ShardID, error) {
+func (x controlExchange) changeShard() (Admin, kv.ShardID, error) {
 	shard, err := x.pathShard()
 	if err != nil {
 		return nil, 0, err
@@ -125,7 +134,7 @@ func (x *exchange) changeShard() (Admin, kv.ShardID, error) {
 }
 
 // pathShard returns the data shard that the path names.
-func (x *exchange) pathShard() (kv.ShardID, error) {
+func (x controlExchange) pathShard() (kv.ShardID, error) {
 	id, err := x.pathNumber("shard")
 	if err != nil {
 		return 0, err
@@ -137,8 +146,8 @@ func (x *exchange) pathShard() (kv.ShardID, error) {
 }
 
 // drainNode serves POST /v1/nodes/{id}/drain and /undrain.
-func (s *Server) drainNode(on bool) func(*exchange) error {
-	return func(x *exchange) error {
+func drainNode(on bool) controlHandler {
+	return func(x controlExchange) error {
 		admin, n, err := x.changeNode()
 		if err != nil {
 			return err
@@ -156,18 +165,18 @@ func (s *Server) drainNode(on bool) func(*exchange) error {
 
 // getOKToStop serves GET /v1/nodes/{id}/ok-to-stop. The answer "no" is an error, so that a script that
 // reads only the status cannot miss it.
-func (s *Server) getOKToStop(x *exchange) error {
+func getOKToStop(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	if s.member.OKToStop == nil {
+	if x.s.member.OKToStop == nil {
 		return refusal(codeNoRoute, "this node cannot tell whether stopping a node is safe")
 	}
 	n, err := x.pathNode()
 	if err != nil {
 		return err
 	}
-	if err := s.member.OKToStop(x.ctx(), n.ID); err != nil {
+	if err := x.s.member.OKToStop(x.ctx(), n.ID); err != nil {
 		return err
 	}
 	return x.reply(struct {
@@ -178,7 +187,7 @@ func (s *Server) getOKToStop(x *exchange) error {
 }
 
 // removeNode serves DELETE /v1/nodes/{id}.
-func (s *Server) removeNode(x *exchange) error {
+func removeNode(x controlExchange) error {
 	admin, n, err := x.changeNode()
 	if err != nil {
 		return err
@@ -191,7 +200,7 @@ func (s *Server) removeNode(x *exchange) error {
 }
 
 // splitShard serves POST /v1/shards/{id}/split.
-func (s *Server) splitShard(x *exchange) error {
+func splitShard(x controlExchange) error {
 	encoded, err := x.query.encoded()
 	if err != nil {
 		return err
@@ -212,14 +221,14 @@ func (s *Server) splitShard(x *exchange) error {
 }
 
 // mergeShard serves POST /v1/shards/{id}/merge.
-func (s *Server) mergeShard(x *exchange) error {
+func mergeShard(x controlExchange) error {
 	return x.shardOperation(func(admin Admin, shard kv.ShardID) (kv.Operation, error) {
 		return admin.Merge(x.ctx(), shard)
 	})
 }
 
 // moveReplica serves POST /v1/shards/{id}/move.
-func (s *Server) moveReplica(x *exchange) error {
+func moveReplica(x controlExchange) error {
 	from, err := x.queryNode("from")
 	if err != nil {
 		return err
@@ -236,7 +245,7 @@ func (s *Server) moveReplica(x *exchange) error {
 	})
 }
 
-func (x *exchange) shardOperation(begin func(admin Admin, shard kv.ShardID) (kv.Operation, error)) error {
+func (x controlExchange) shardOperation(begin func(admin Admin, shard kv.ShardID) (kv.Operation, error)) error {
 	admin, shard, err := x.changeShard()
 	if err != nil {
 		return err
@@ -249,7 +258,7 @@ func (x *exchange) shardOperation(begin func(admin Admin, shard kv.ShardID) (kv.
 }
 
 // getRemains serves GET /v1/shards/{id}/recover.
-func (s *Server) getRemains(x *exchange) error {
+func getRemains(x controlExchange) error {
 	shard, err := x.pathShard()
 	if err != nil {
 		return err
@@ -266,7 +275,7 @@ func (s *Server) getRemains(x *exchange) error {
 }
 
 // recoverShard serves POST /v1/shards/{id}/recover.
-func (s *Server) recoverShard(x *exchange) error {
+func recoverShard(x controlExchange) error {
 	accepted, err := x.query.flag("accept_loss")
 	if err != nil {
 		return err
@@ -284,7 +293,7 @@ func (s *Server) recoverShard(x *exchange) error {
 }
 
 // transferLeader serves POST /v1/shards/{id}/transfer.
-func (s *Server) transferLeader(x *exchange) error {
+func transferLeader(x controlExchange) error {
 	to, err := x.queryNode("to")
 	if err != nil {
 		return err
@@ -303,7 +312,7 @@ func (s *Server) transferLeader(x *exchange) error {
 }
 
 // rebalance serves POST /v1/rebalance.
-func (s *Server) rebalance(x *exchange) error {
+func rebalance(x controlExchange) error {
 	dryRun, err := x.query.flag("dry_run")
 	if err != nil {
 		return err
@@ -328,7 +337,7 @@ func (s *Server) rebalance(x *exchange) error {
 }
 
 // finalizeUpgrade serves POST /v1/upgrade/finalize.
-func (s *Server) finalizeUpgrade(x *exchange) error {
+func finalizeUpgrade(x controlExchange) error {
 	admin, err := x.change()
 	if err != nil {
 		return err

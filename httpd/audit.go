@@ -10,7 +10,7 @@ import (
 
 // getAudit serves GET /v1/audit: the newest entries of all nodes' audit logs, or of one's.
 // A node without --auth does not show the logs of others.
-func (s *Server) getAudit(x *exchange) error {
+func getAudit(x controlExchange) error {
 	q, node, err := x.auditQuery()
 	if err != nil {
 		return err
@@ -18,7 +18,7 @@ func (s *Server) getAudit(x *exchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	if s.opts.Audit == nil {
+	if x.s.opts.Audit == nil {
 		return x.refused(kv.CodeNotFound, "there is no audit log: this node was started without --auth")
 	}
 	if node != "" {
@@ -28,7 +28,7 @@ func (s *Server) getAudit(x *exchange) error {
 		}
 		q.Node = n.ID
 	}
-	page, err := s.opts.Audit.Audit(x.ctx(), q)
+	page, err := x.s.opts.Audit.Audit(x.ctx(), q)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (s *Server) getAudit(x *exchange) error {
 }
 
 // auditQuery takes the parameters; node is the value of that parameter.
-func (x *exchange) auditQuery() (q kv.AuditQuery, node string, err error) {
+func (x controlExchange) auditQuery() (q kv.AuditQuery, node string, err error) {
 	q.Limit = kv.AuditDefault
 	if v, ok := x.query.take("limit"); ok {
 		if q.Limit, err = strconv.Atoi(v); err != nil || q.Limit < 1 || q.Limit > kv.AuditMax {
@@ -57,7 +57,7 @@ func (x *exchange) auditQuery() (q kv.AuditQuery, node string, err error) {
 }
 
 // queryTime takes a parameter that is a time; zero if it is missing.
-func (x *exchange) queryTime(name string) (time.Time, error) {
+func (x controlExchange) queryTime(name string) (time.Time, error) {
 	v, ok := x.query.take(name)
 	if !ok {
 		return time.Time{}, nil

@@ -93,7 +93,7 @@ func (x *exchange) applyTogether(txns []*kvpb.Txn, options gateway.Write) ([]kv.
 
 // runBatch serves POST /v1/batch: each operation has its own outcome, and the response is 200
 // however many of them failed. An atomic batch succeeds or fails as a whole.
-func (s *Server) runBatch(x *exchange) error {
+func runBatch(x *exchange) error {
 	if err := x.query.done(); err != nil {
 		return err
 	}

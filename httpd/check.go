@@ -15,7 +15,7 @@ type Checker interface {
 }
 
 // getCheck serves GET /v1/check.
-func (s *Server) getCheck(x *exchange) error {
+func getCheck(x controlExchange) error {
 	admin, err := x.adminRead()
 	if err != nil {
 		return err
@@ -24,7 +24,7 @@ func (s *Server) getCheck(x *exchange) error {
 }
 
 // beginCheck serves POST /v1/check.
-func (s *Server) beginCheck(x *exchange) error {
+func beginCheck(x controlExchange) error {
 	admin, err := x.change()
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func (s *Server) beginCheck(x *exchange) error {
 	return x.checkData(admin, true)
 }
 
-func (x *exchange) checkData(admin Admin, begin bool) error {
+func (x controlExchange) checkData(admin Admin, begin bool) error {
 	checker, ok := admin.(Checker)
 	if !ok {
 		return x.refused(kv.CodeUnavailable, "this node cannot check stored data")

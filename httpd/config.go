@@ -19,12 +19,12 @@ const (
 	configPause = 50 * time.Millisecond
 )
 
-func (x *exchange) replyConfig(c *kv.ClusterConfig) error {
+func (x controlExchange) replyConfig(c *kv.ClusterConfig) error {
 	x.w.Header()["Etag"] = []string{`"` + strconv.FormatUint(c.Revision, 10) + `"`}
 	return x.reply(c)
 }
 
-func (s *Server) getConfig(x *exchange) error {
+func getConfig(x controlExchange) error {
 	admin, err := x.adminRead()
 	if err != nil {
 		return err
@@ -37,13 +37,13 @@ func (s *Server) getConfig(x *exchange) error {
 }
 
 // putConfig serves PUT /v1/config, which needs all settings.
-func (s *Server) putConfig(x *exchange) error { return s.changeConfig(x, true) }
+func putConfig(x controlExchange) error { return changeConfig(x, true) }
 
 // patchConfig serves PATCH /v1/config: missing settings stay as they are (RFC 7396; null has no
 // meaning here).
-func (s *Server) patchConfig(x *exchange) error { return s.changeConfig(x, false) }
+func patchConfig(x controlExchange) error { return changeConfig(x, false) }
 
-func (s *Server) changeConfig(x *exchange, whole bool) error {
+func changeConfig(x controlExchange, whole bool) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (s *Server) changeConfig(x *exchange, whole bool) error {
 	return x.replyConfig(&c)
 }
 
-func (x *exchange) configBody(whole bool) ([]byte, error) {
+func (x controlExchange) configBody(whole bool) ([]byte, error) {
 	mt, err := x.mediaType()
 	if err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func (x *exchange) configBody(whole bool) ([]byte, error) {
 
 // setConfig applies the body, which is valid, to the current settings. Without a condition, it
 // starts again if another client changes them first.
-func (x *exchange) setConfig(admin Admin, body []byte, tags tagList) (kv.ClusterConfig, error) {
+func (x controlExchange) setConfig(admin Admin, body []byte, tags tagList) (kv.ClusterConfig, error) {
 	conditional := tags.given && !tags.any
 	for try := 1; ; try++ {
 		now, err := admin.Config(x.ctx())
@@ -134,7 +134,7 @@ func (x *exchange) setConfig(admin Admin, body []byte, tags tagList) (kv.Cluster
 }
 
 // notBegun marks the error of a read that precedes a change: nothing was changed.
-func (x *exchange) notBegun(err error) error {
+func (x controlExchange) notBegun(err error) error {
 	var e *kv.Error
 	read := x.method == http.MethodGet || x.method == http.MethodHead
 	if read || !errors.As(err, &e) || e.Outcome != kv.OutcomeNone {

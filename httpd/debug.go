@@ -12,7 +12,7 @@ import (
 )
 
 // getProfiles serves GET /debug/pprof/, the list of profiles.
-func (s *Server) getProfiles(x *exchange) error {
+func getProfiles(x controlExchange) error {
 	if err := x.query.done(); err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (s *Server) getProfiles(x *exchange) error {
 }
 
 // getProfile serves GET /debug/pprof/{profile}.
-func (s *Server) getProfile(x *exchange) error {
+func getProfile(x controlExchange) error {
 	q, err := profileQuery(x)
 	if err != nil {
 		return err
@@ -38,7 +38,7 @@ func (s *Server) getProfile(x *exchange) error {
 	if err := cmp.Or(err, x.query.done(), q.Complete()); err != nil {
 		return err
 	}
-	if s.member.Profile == nil {
+	if x.s.member.Profile == nil {
 		return refusal(codeNoRoute, "this node serves no profiles")
 	}
 	contentType, body := headerOctets, []byte(nil)
@@ -47,7 +47,7 @@ func (s *Server) getProfile(x *exchange) error {
 	}
 	if x.method != http.MethodHead {
 		x.gate.Start(x.gate.Timeout() + time.Duration(q.Seconds)*time.Second) // recording does not count
-		if body, err = s.member.Profile(x.ctx(), cmp.Or(node, s.opts.Self), q); err != nil {
+		if body, err = x.s.member.Profile(x.ctx(), cmp.Or(node, x.s.opts.Self), q); err != nil {
 			return err
 		}
 	}
@@ -56,7 +56,7 @@ func (s *Server) getProfile(x *exchange) error {
 }
 
 // profileQuery takes the parameters that net/http/pprof has.
-func profileQuery(x *exchange) (q profile.Query, err error) {
+func profileQuery(x controlExchange) (q profile.Query, err error) {
 	q.Name = x.match.Vars["profile"]
 	var gc int
 	for _, p := range []struct {
@@ -74,7 +74,7 @@ func profileQuery(x *exchange) (q profile.Query, err error) {
 }
 
 // getNodeMetrics serves GET /v1/nodes/{id}/metrics, for clients that reach only some of the nodes.
-func (s *Server) getNodeMetrics(x *exchange) error {
+func getNodeMetrics(x controlExchange) error {
 	if err := x.query.done(); err != nil {
 		return err
 	}
@@ -82,10 +82,10 @@ func (s *Server) getNodeMetrics(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	if s.member.Metrics == nil {
+	if x.s.member.Metrics == nil {
 		return x.refused(kv.CodeNotFound, "this node serves no metrics of other nodes")
 	}
-	text, err := s.member.Metrics(x.ctx(), node.ID)
+	text, err := x.s.member.Metrics(x.ctx(), node.ID)
 	if err == nil {
 		replyBytes(x, headerText, text)
 	}
@@ -93,7 +93,7 @@ func (s *Server) getNodeMetrics(x *exchange) error {
 }
 
 // replyBytes answers 200 with a body that is no JSON.
-func replyBytes(x *exchange, contentType []string, body []byte) {
+func replyBytes(x controlExchange, contentType []string, body []byte) {
 	h := x.w.Header()
 	h["Content-Type"], h["Cache-Control"], h["X-Content-Type-Options"] = contentType, headerNoStore, headerNoSniff
 	if x.method != http.MethodHead {

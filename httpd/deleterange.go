@@ -9,7 +9,7 @@ import (
 )
 
 // deleteRange serves DELETE /v1/kv. Without a range it deletes everything, but only with all=true.
-func (s *Server) deleteRange(x *exchange) error {
+func deleteRange(x *exchange) error {
 	w, err := x.query.rangeFields()
 	if err != nil {
 		return err
@@ -43,7 +43,7 @@ func (s *Server) deleteRange(x *exchange) error {
 		return err
 	}
 	if atomic {
-		return s.deleteWhole(x, kv.Span{Start: start, End: end}.Bounded(), options)
+		return deleteWhole(x, kv.Span{Start: start, End: end}.Bounded(), options)
 	}
 	n, err := x.gate.DeleteRange(kv.Span{Start: start, End: end}, options)
 	if err != nil {
@@ -61,7 +61,7 @@ func (s *Server) deleteRange(x *exchange) error {
 }
 
 // deleteWhole deletes a range in one transaction.
-func (s *Server) deleteWhole(x *exchange, span kv.Span, options gateway.Write) error {
+func deleteWhole(x *exchange, span kv.Span, options gateway.Write) error {
 	op := &kvpb.Op{Kind: kvpb.OpKind_OP_DELETE_RANGE, Key: span.Start, EndKey: span.End}
 	written, err := x.gate.Txn(&kvpb.Txn{Then: []*kvpb.Op{op}}, options)
 	if err != nil {

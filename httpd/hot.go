@@ -15,7 +15,7 @@ import (
 )
 
 // getHot serves GET /v1/hot.
-func (s *Server) getHot(x *exchange) error {
+func getHot(x controlExchange) error {
 	q, err := x.query.hotParams()
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ const hotKeysWait = time.Second
 
 // nameHotKeys adds the key to each problem about a hot key, if the caller may read all keys of its
 // shard. Otherwise the busiest key that the caller sees need not be the one.
-func (x *exchange) nameHotKeys(problems []api.Problem) {
+func (x controlExchange) nameHotKeys(problems []api.Problem) {
 	if !slices.ContainsFunc(problems, func(p api.Problem) bool { return p.Code == load.ProblemCode }) {
 		return
 	}
@@ -96,7 +96,7 @@ func (x *exchange) nameHotKeys(problems []api.Problem) {
 }
 
 // getHistory serves GET /v1/history.
-func (s *Server) getHistory(x *exchange) error {
+func getHistory(x controlExchange) error {
 	since, err := x.queryTime("since")
 	if err != nil {
 		return err

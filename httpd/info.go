@@ -44,26 +44,26 @@ func (x *exchange) plain() error {
 	return err
 }
 
-func (s *Server) getCluster(x *exchange) error {
+func getCluster(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	c, err := s.opts.Cluster.Cluster(x.ctx())
+	c, err := x.s.opts.Cluster.Cluster(x.ctx())
 	if err != nil {
 		return err
 	}
 	return x.reply(api.ClusterOf(&c))
 }
 
-func (s *Server) getNodes(x *exchange) error {
+func getNodes(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	nodes, err := s.opts.Cluster.Nodes(x.ctx())
+	nodes, err := x.s.opts.Cluster.Nodes(x.ctx())
 	if err != nil {
 		return err
 	}
-	return x.reply(api.Nodes{Nodes: api.List(nodes, s.nodeOf)})
+	return x.reply(api.Nodes{Nodes: api.List(nodes, x.s.nodeOf)})
 }
 
 // nodeOf returns the document for a node, with its distance if the cluster measures that.
@@ -75,7 +75,7 @@ func (s *Server) nodeOf(n *kv.NodeInfo) api.Node {
 	return out
 }
 
-func (s *Server) getNode(x *exchange) error {
+func getNode(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
@@ -83,51 +83,51 @@ func (s *Server) getNode(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	return x.reply(s.nodeOf(n))
+	return x.reply(x.s.nodeOf(n))
 }
 
-func (s *Server) getVersion(x *exchange) error {
+func getVersion(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	return x.reply(api.Version{Release: s.opts.Release, Go: runtime.Version(), Node: s.opts.Self.String()})
+	return x.reply(api.Version{Release: x.s.opts.Release, Go: runtime.Version(), Node: x.s.opts.Self.String()})
 }
 
-func (s *Server) getOpenAPI(x *exchange) error {
+func getOpenAPI(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	x.replyJSON(s.openapi)
+	x.replyJSON(x.s.openapi)
 	return nil
 }
 
-func (s *Server) getMetrics(x *exchange) error {
+func getMetrics(x controlExchange) error {
 	if _, err := x.query.flag("summary"); err != nil { // the handler reads it
 		return err
 	}
 	if err := x.query.done(); err != nil {
 		return err
 	}
-	if s.opts.Metrics == nil {
+	if x.s.opts.Metrics == nil {
 		return refusal(codeNoRoute, "this node serves no metrics")
 	}
 	x.w.Header()["Cache-Control"] = headerNoStore
-	s.opts.Metrics.ServeHTTP(x, x.r.WithContext(x.ctx()))
+	x.s.opts.Metrics.ServeHTTP(x, x.r.WithContext(x.ctx()))
 	return nil
 }
 
-func (s *Server) getLive(x *exchange) error {
+func getLive(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	if err := s.opts.Health.Live(); err != nil {
+	if err := x.s.opts.Health.Live(); err != nil {
 		if !x.gate.Known() {
 			return &kv.Error{Code: kv.CodeUnavailable, Detail: "the process has failed; send a token to see why"}
 		}
 		return &kv.Error{Code: kv.CodeUnavailable, Detail: err.Error(), Cause: err}
 	}
-	if challenge, id := x.r.Header.Get(api.HeaderChallenge), s.clusterID(); challenge != "" && id != "" {
-		x.w.Header()[api.HeaderProof] = []string{api.Proof(id, s.opts.Self.String(), challenge)}
+	if challenge, id := x.r.Header.Get(api.HeaderChallenge), x.s.clusterID(); challenge != "" && id != "" {
+		x.w.Header()[api.HeaderProof] = []string{api.Proof(id, x.s.opts.Self.String(), challenge)}
 	}
 	x.replyJSON([]byte(`{"live":true}`))
 	return nil
@@ -135,7 +135,7 @@ func (s *Server) getLive(x *exchange) error {
 
 // getReady reports whether this node should receive requests, which is false as soon as it begins
 // to shut down. It lists failed checks, and with ?verbose all of them.
-func (s *Server) getReady(x *exchange) error {
+func getReady(x controlExchange) error {
 	verbose, err := x.query.flag("verbose")
 	if err != nil {
 		return err
@@ -143,9 +143,9 @@ func (s *Server) getReady(x *exchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	checks := s.opts.Health.Ready(x.ctx())
+	checks := x.s.opts.Health.Ready(x.ctx())
 	code := kv.CodeUnavailable
-	serving := kv.Check{Name: "serving", OK: !s.gateway.Draining()}
+	serving := kv.Check{Name: "serving", OK: !x.s.gateway.Draining()}
 	if !serving.OK {
 		code, serving.Detail = kv.CodeDraining, "the node is shutting down"
 	}

@@ -114,7 +114,7 @@ func (q *query) keyParams() (opts kv.ReadOptions, wait time.Duration, err error)
 }
 
 // getKey serves GET and HEAD of one key.
-func (s *Server) getKey(x *exchange) error {
+func getKey(x *exchange) error {
 	key, err := x.key()
 	if err != nil {
 		return err
@@ -272,7 +272,7 @@ func (s *headerSlab) written(x *exchange, w kv.Written) {
 }
 
 // putKey serves PUT of one key.
-func (s *Server) putKey(x *exchange) error {
+func putKey(x *exchange) error {
 	w, err := x.newWrite(kvpb.OpKind_OP_PUT, true)
 	if err == nil {
 		w.wait, err = x.query.wait()
@@ -343,7 +343,7 @@ func checkContentType(ct string) error {
 }
 
 // deleteKey serves DELETE of one key.
-func (s *Server) deleteKey(x *exchange) error {
+func deleteKey(x *exchange) error {
 	w, err := x.newWrite(kvpb.OpKind_OP_DELETE, false)
 	if err != nil {
 		return err
@@ -374,19 +374,19 @@ func (s *Server) deleteKey(x *exchange) error {
 }
 
 // postKey serves POST of one key.
-func (s *Server) postKey(x *exchange) error {
+func postKey(x *exchange) error {
 	switch op, _ := x.query.take("op"); op {
 	case "add":
-		return s.addKey(x)
+		return addKey(x)
 	case "touch":
-		return s.touchKey(x)
+		return touchKey(x)
 	default:
 		return invalid("query: op: want add or touch")
 	}
 }
 
 // touchKey serves POST ?op=touch: another expiry for the same version, or none.
-func (s *Server) touchKey(x *exchange) error {
+func touchKey(x *exchange) error {
 	w, err := x.newWrite(kvpb.OpKind_OP_TOUCH, false)
 	if err != nil {
 		return err
@@ -426,7 +426,7 @@ func notTouched(shard kv.ShardID) *problem {
 }
 
 // addKey serves POST ?op=add: an atomic counter.
-func (s *Server) addKey(x *exchange) error {
+func addKey(x *exchange) error {
 	w, err := x.newWrite(kvpb.OpKind_OP_ADD, true)
 	if err != nil {
 		return err

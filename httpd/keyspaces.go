@@ -58,7 +58,7 @@ func (x *exchange) namedKeyspace(admin KeyspaceAdmin) (kv.KeyspaceInfo, error) {
 }
 
 // getKeyspaces serves GET /v1/keyspaces.
-func (s *Server) getKeyspaces(x *exchange) error {
+func getKeyspaces(x controlExchange) error {
 	admin, err := x.keyspaceAdmin()
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (s *Server) getKeyspaces(x *exchange) error {
 }
 
 // getKeyspace serves GET /v1/keyspaces/{id}.
-func (s *Server) getKeyspace(x *exchange) error {
+func getKeyspace(x controlExchange) error {
 	admin, err := x.keyspaceAdmin()
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (s *Server) getKeyspace(x *exchange) error {
 }
 
 // putKeyspace serves PUT /v1/keyspaces/{id}.
-func (s *Server) putKeyspace(x *exchange) error {
+func putKeyspace(x controlExchange) error {
 	admin, err := x.keyspaceAdmin()
 	if err != nil {
 		return err
@@ -114,7 +114,7 @@ func (s *Server) putKeyspace(x *exchange) error {
 	if err := admin.SetKeyspace(x.ctx(), k.Prefix, k.Wanted); err != nil {
 		return err
 	}
-	return s.getKeyspace(x)
+	return getKeyspace(x)
 }
 
 // orderedKeyspace returns a keyspace with what an order changes.
@@ -158,7 +158,7 @@ var orderedStages = map[string]kvpb.KeyspaceStage{
 }
 
 // dropKeyspace serves DELETE /v1/keyspaces/{id}.
-func (s *Server) dropKeyspace(x *exchange) error {
+func dropKeyspace(x controlExchange) error {
 	admin, err := x.keyspaceAdmin()
 	if err != nil {
 		return err

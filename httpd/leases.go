@@ -74,7 +74,7 @@ func (x *exchange) changeLease(op *kvpb.Op) (*kvpb.TxnResult, error) {
 }
 
 // grantLease serves POST /v1/keyspaces/{id}/leases.
-func (s *Server) grantLease(x *exchange) error {
+func grantLease(x *exchange) error {
 	text, _ := x.query.take("ttl")
 	ttl, err := kv.ParseDuration(text)
 	if err != nil || ttl < kv.LeaseTTLMin || ttl > kv.LeaseTTLMax {
@@ -95,7 +95,7 @@ func (s *Server) grantLease(x *exchange) error {
 }
 
 // renewLease serves POST /v1/keyspaces/{id}/leases/{lease}/renew.
-func (s *Server) renewLease(x *exchange) error {
+func renewLease(x *exchange) error {
 	res, err := x.changeLease(&kvpb.Op{Kind: kvpb.OpKind_OP_RENEW})
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func (s *Server) renewLease(x *exchange) error {
 }
 
 // revokeLease serves DELETE /v1/keyspaces/{id}/leases/{lease}.
-func (s *Server) revokeLease(x *exchange) error {
+func revokeLease(x *exchange) error {
 	res, err := x.changeLease(&kvpb.Op{Kind: kvpb.OpKind_OP_REVOKE})
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func (s *Server) revokeLease(x *exchange) error {
 }
 
 // getLeases serves GET /v1/keyspaces/{id}/leases.
-func (s *Server) getLeases(x *exchange) error {
+func getLeases(x *exchange) error {
 	after, err := x.query.lease("after")
 	if err != nil {
 		return err
@@ -133,7 +133,7 @@ func (s *Server) getLeases(x *exchange) error {
 }
 
 // getLease serves GET /v1/keyspaces/{id}/leases/{lease}.
-func (s *Server) getLease(x *exchange) error {
+func getLease(x *exchange) error {
 	id, err := leaseID("lease", x.match.Vars["lease"])
 	if err != nil {
 		return err

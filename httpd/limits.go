@@ -70,11 +70,11 @@ var fixedLimits = map[string]int64{
 }
 
 // getLimits serves every limit that a client can run into.
-func (s *Server) getLimits(x *exchange) error {
+func getLimits(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	l := s.gateway.Limits()
+	l := x.s.gateway.Limits()
 	limits := map[string]int64{
 		"requests_in_flight_max":      int64(l.DataInFlight),
 		"control_in_flight_max":       int64(l.ControlInFlight),

@@ -15,7 +15,7 @@ import (
 )
 
 // loadKeyspace serves POST /v1/keyspaces/{id}/load, by which restores and imports fill a keyspace.
-func (s *Server) loadKeyspace(x *exchange) error {
+func loadKeyspace(x *exchange) error {
 	k, err := x.pathKeyspace()
 	if err != nil {
 		return err

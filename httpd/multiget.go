@@ -119,7 +119,7 @@ func (r *reader) rangeQuery(names fields) (q rangeQuery) {
 }
 
 // runQuery serves POST /v1/query. All gets and ranges are one consistent state.
-func (s *Server) runQuery(x *exchange) error {
+func runQuery(x *exchange) error {
 	x.readOnly = true
 	if err := x.plain(); err != nil {
 		return err
@@ -149,7 +149,7 @@ func (s *Server) runQuery(x *exchange) error {
 	var served []kv.Served
 	whole, err := q.read.InOneView(x.ctx(), func(opts kv.ReadOptions) (err error) {
 		q.read = opts
-		served, err = s.appendQuery(x, q, pages)
+		served, err = appendQuery(x, q, pages)
 		return err
 	})
 	if err != nil {
@@ -157,11 +157,11 @@ func (s *Server) runQuery(x *exchange) error {
 	}
 	if !whole && len(pages) == 0 {
 		q.read.View, q.read.Locked = nil, true
-		served, err = s.appendQuery(x, q, pages)
+		served, err = appendQuery(x, q, pages)
 		whole = err == nil // all values together may be too large for this
 	}
 	if !whole {
-		if served, err = s.querySnapshot(x, q, pages); err != nil {
+		if served, err = querySnapshot(x, q, pages); err != nil {
 			return err
 		}
 	}
@@ -171,10 +171,10 @@ func (s *Server) runQuery(x *exchange) error {
 }
 
 // appendQuery reads what a query asks for and makes x.buf the answer, instead of an earlier one.
-func (s *Server) appendQuery(x *exchange, q *multiQuery, pages []kv.ScanRequest) (served []kv.Served, err error) {
+func appendQuery(x *exchange, q *multiQuery, pages []kv.ScanRequest) (served []kv.Served, err error) {
 	x.gate.DropAnswer()
 	b := append(x.buf[:0], `{"gets":[`...)
-	if b, served, err = s.appendGets(x, b, q, nil); err != nil {
+	if b, served, err = appendGets(x, b, q, nil); err != nil {
 		return nil, err
 	}
 	b = append(b, `],"ranges":[`...)
@@ -201,7 +201,7 @@ func (s *Server) appendQuery(x *exchange, q *multiQuery, pages []kv.ScanRequest)
 }
 
 // querySnapshot is appendQuery at a cut through everything that the query asks for.
-func (s *Server) querySnapshot(x *exchange, q *multiQuery, pages []kv.ScanRequest) (served []kv.Served, err error) {
+func querySnapshot(x *exchange, q *multiQuery, pages []kv.ScanRequest) (served []kv.Served, err error) {
 	spans := make([]kv.Span, 0, len(q.keys)+len(pages))
 	for _, key := range q.keys {
 		spans = append(spans, kv.KeySpan(key))
@@ -213,7 +213,7 @@ func (s *Server) querySnapshot(x *exchange, q *multiQuery, pages []kv.ScanReques
 	if q.read.At, err = x.gate.Cut(spans...); err != nil {
 		return nil, err
 	}
-	served, err = s.appendQuery(x, q, pages)
+	served, err = appendQuery(x, q, pages)
 	for i := range served {
 		served[i].Consistency = kv.Snapshot
 	}
@@ -226,7 +226,7 @@ const getsFirst = 16
 // appendGets reads the keys and appends what was found. All of them could be as
 // large as a value can be, so they are read in groups that fit what is left of
 // QueryBytesMax by the average so far; small values take two groups.
-func (s *Server) appendGets(x *exchange, b []byte, q *multiQuery, served []kv.Served) ([]byte, []kv.Served, error) {
+func appendGets(x *exchange, b []byte, q *multiQuery, served []kv.Served) ([]byte, []kv.Served, error) {
 	total := 0
 	for done := 0; done < len(q.keys); {
 		n := getsFirst

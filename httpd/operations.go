@@ -10,14 +10,14 @@ import (
 )
 
 // adminRead checks a request that reads from the control plane. Call it after taking all parameters.
-func (x *exchange) adminRead() (Admin, error) {
+func (x controlExchange) adminRead() (Admin, error) {
 	if err := x.plain(); err != nil {
 		return nil, err
 	}
 	return x.admin()
 }
 
-func (s *Server) getProblems(x *exchange) error {
+func getProblems(x controlExchange) error {
 	admin, err := x.adminRead()
 	if err != nil {
 		return err
@@ -31,7 +31,7 @@ func (s *Server) getProblems(x *exchange) error {
 	return x.reply(out)
 }
 
-func (s *Server) getOperations(x *exchange) error {
+func getOperations(x controlExchange) error {
 	admin, err := x.adminRead()
 	if err != nil {
 		return err
@@ -43,7 +43,7 @@ func (s *Server) getOperations(x *exchange) error {
 	return x.reply(api.Operations{Operations: api.List(operations, api.OperationOf)})
 }
 
-func (s *Server) getOperation(x *exchange) error {
+func getOperation(x controlExchange) error {
 	id, err := x.pathNumber("operation")
 	if err != nil {
 		return err
@@ -59,7 +59,7 @@ func (s *Server) getOperation(x *exchange) error {
 	return x.reply(api.OperationOf(&o))
 }
 
-func (s *Server) cancelOperation(x *exchange) error {
+func cancelOperation(x controlExchange) error {
 	id, err := x.pathNumber("operation")
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ const answerMargin = 500 * time.Millisecond
 
 // getEvents serves events after a sequence number; with wait it holds the request
 // until there are some.
-func (s *Server) getEvents(x *exchange) error {
+func getEvents(x controlExchange) error {
 	var after uint64
 	var err error
 	if v, ok := x.query.take("after"); ok {
@@ -121,7 +121,7 @@ func (s *Server) getEvents(x *exchange) error {
 
 // awaitEvents looks until there are events, the wait is over, or the server stops.
 // A waiting request counts as a stream, so that it does not block others.
-func (x *exchange) awaitEvents(admin Admin, after uint64, limit int, wait time.Duration) ([]kv.Event, error) {
+func (x controlExchange) awaitEvents(admin Admin, after uint64, limit int, wait time.Duration) ([]kv.Event, error) {
 	events, err := admin.Events(x.ctx(), after, limit)
 	if err != nil || len(events) > 0 || wait == 0 {
 		return events, err
@@ -154,7 +154,7 @@ func (x *exchange) awaitEvents(admin Admin, after uint64, limit int, wait time.D
 }
 
 // noteBackup serves POST /v1/backups.
-func (s *Server) noteBackup(x *exchange) error {
+func noteBackup(x controlExchange) error {
 	admin, err := x.adminRead()
 	if err != nil {
 		return err

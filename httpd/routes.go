@@ -67,76 +67,76 @@ func (s *Server) routes() *mux.Router {
 	}
 	const data = gateway.ClassData
 
-	add(keyPrefix+`{key:(?s:.*)}`, data, keys(http.MethodGet, kv.ClientGet, s.getKey), keys(http.MethodPut, kv.ClientPut, s.putKey),
-		keys(http.MethodDelete, kv.ClientDelete, s.deleteKey), keys(http.MethodPost, kv.ClientChange, s.postKey))
-	add("/v1/kv", data, keys(http.MethodGet, kv.ClientScan, s.scan), keys(http.MethodDelete, kv.ClientDeleteRange, s.deleteRange))
-	add("/v1/watch", data, keys(http.MethodGet, "", s.watch))
-	add("/v1/query", data, keys(http.MethodPost, kv.ClientQuery, s.runQuery))
-	add("/v1/batch", data, keys(http.MethodPost, kv.ClientBatch, s.runBatch))
-	add("/v1/txn", data, keys(http.MethodPost, kv.ClientTxn, s.runTxn))
-	add(terraformPrefix+`{state:(?s:.*)}`, data, keys(http.MethodGet, "", s.getTerraform), keys(http.MethodPost, "", s.putTerraform),
-		keys(http.MethodDelete, "", s.deleteTerraform), keys("LOCK", "", s.lockTerraform), keys("UNLOCK", "", s.unlockTerraform))
+	add(keyPrefix+`{key:(?s:.*)}`, data, keys(http.MethodGet, kv.ClientGet, getKey), keys(http.MethodPut, kv.ClientPut, putKey),
+		keys(http.MethodDelete, kv.ClientDelete, deleteKey), keys(http.MethodPost, kv.ClientChange, postKey))
+	add("/v1/kv", data, keys(http.MethodGet, kv.ClientScan, scanKeys), keys(http.MethodDelete, kv.ClientDeleteRange, deleteRange))
+	add("/v1/watch", data, keys(http.MethodGet, "", watchKeys))
+	add("/v1/query", data, keys(http.MethodPost, kv.ClientQuery, runQuery))
+	add("/v1/batch", data, keys(http.MethodPost, kv.ClientBatch, runBatch))
+	add("/v1/txn", data, keys(http.MethodPost, kv.ClientTxn, runTxn))
+	add(terraformPrefix+`{state:(?s:.*)}`, data, keys(http.MethodGet, "", getTerraform), keys(http.MethodPost, "", putTerraform),
+		keys(http.MethodDelete, "", deleteTerraform), keys("LOCK", "", lockTerraform), keys("UNLOCK", "", unlockTerraform))
 
-	add("/v1/keyspaces/{id}/leases", data, keys(http.MethodGet, "", s.getLeases), keys(http.MethodPost, "", s.grantLease))
-	add("/v1/keyspaces/{id}/leases/{lease}", gateway.ClassSession, keys(http.MethodGet, "", s.getLease), keys(http.MethodDelete, "", s.revokeLease))
-	add("/v1/keyspaces/{id}/leases/{lease}/renew", gateway.ClassSession, keys(http.MethodPost, "", s.renewLease))
-	add("/v1/keyspaces/{id}/load", data, method{http.MethodPost, gateway.NeedAdmin, "", s.loadKeyspace})
-	s.addControlRoutes(add)
+	add("/v1/keyspaces/{id}/leases", data, keys(http.MethodGet, "", getLeases), keys(http.MethodPost, "", grantLease))
+	add("/v1/keyspaces/{id}/leases/{lease}", gateway.ClassSession, keys(http.MethodGet, "", getLease), keys(http.MethodDelete, "", revokeLease))
+	add("/v1/keyspaces/{id}/leases/{lease}/renew", gateway.ClassSession, keys(http.MethodPost, "", renewLease))
+	add("/v1/keyspaces/{id}/load", data, method{http.MethodPost, gateway.NeedAdmin, "", loadKeyspace})
+	addControlRoutes(add)
 	return m
 }
 
 // addControlRoutes adds the routes that show or change the cluster, and the probes.
-func (s *Server) addControlRoutes(add func(path string, class gateway.Class, methods ...method)) {
-	get := func(h func(*exchange) error) method { return method{http.MethodGet, gateway.NeedView, "", h} }
-	post := func(h func(*exchange) error) method { return method{http.MethodPost, gateway.NeedAdmin, "", h} }
-	other := func(name string, h func(*exchange) error) method { return method{name, gateway.NeedAdmin, "", h} }
-	read := func(n gateway.Need, h func(*exchange) error) method { return method{http.MethodGet, n, "", h} }
+func addControlRoutes(add func(path string, class gateway.Class, methods ...method)) {
+	read := func(n gateway.Need, h controlHandler) method { return method{http.MethodGet, n, "", h.serve} }
+	other := func(name string, h controlHandler) method { return method{name, gateway.NeedAdmin, "", h.serve} }
+	get := func(h controlHandler) method { return read(gateway.NeedView, h) }
+	post := func(h controlHandler) method { return other(http.MethodPost, h) }
 	const control, probe = gateway.ClassControl, gateway.ClassProbe
 
-	add("/v1/cluster", control, get(s.getCluster))
-	add("/v1/nodes", control, get(s.getNodes))
-	add("/v1/nodes/{id}", control, get(s.getNode), other(http.MethodDelete, s.removeNode))
-	add("/v1/nodes/{id}/drain", control, post(s.drainNode(true)))
-	add("/v1/nodes/{id}/undrain", control, post(s.drainNode(false)))
-	add("/v1/nodes/{id}/ok-to-stop", control, get(s.getOKToStop))
-	add("/v1/nodes/{id}/metrics", control, get(s.getNodeMetrics))
-	add("/v1/shards", control, get(s.getShards))
-	add("/v1/shards/{id}", control, get(s.getShard))
-	add("/v1/shards/{id}/split", control, post(s.splitShard))
-	add("/v1/shards/{id}/merge", control, post(s.mergeShard))
-	add("/v1/shards/{id}/move", control, post(s.moveReplica))
-	add("/v1/shards/{id}/transfer", control, post(s.transferLeader))
-	add("/v1/shards/{id}/recover", control, get(s.getRemains), post(s.recoverShard))
-	add("/v1/keyspaces", control, read(gateway.NeedToken, s.getKeyspaces))
-	add("/v1/keyspaces/{id}", control, read(gateway.NeedToken, s.getKeyspace), other(http.MethodPut, s.putKeyspace), other(http.MethodDelete, s.dropKeyspace))
-	add("/v1/rebalance", control, post(s.rebalance))
-	add("/v1/upgrade/finalize", control, post(s.finalizeUpgrade))
-	add("/v1/hot", control, read(gateway.NeedToken, s.getHot))
-	add("/v1/history", control, get(s.getHistory))
-	add("/v1/problems", control, get(s.getProblems))
-	add("/v1/slow", control, read(gateway.NeedToken, s.getSlow))
-	add("/v1/check", control, get(s.getCheck), post(s.beginCheck))
-	add("/v1/events", control, get(s.getEvents))
-	add("/v1/operations", control, get(s.getOperations))
-	add("/v1/operations/{id}", control, get(s.getOperation), other(http.MethodDelete, s.cancelOperation))
-	add("/v1/config", control, get(s.getConfig), other(http.MethodPut, s.putConfig), other(http.MethodPatch, s.patchConfig))
-	add("/v1/rules", control, get(s.getRules))
-	add("/v1/rules/{id}", control, other(http.MethodPut, s.putRule), other(http.MethodDelete, s.deleteRule))
+	add("/v1/cluster", control, get(getCluster))
+	add("/v1/nodes", control, get(getNodes))
+	add("/v1/nodes/{id}", control, get(getNode), other(http.MethodDelete, removeNode))
+	add("/v1/nodes/{id}/drain", control, post(drainNode(true)))
+	add("/v1/nodes/{id}/undrain", control, post(drainNode(false)))
+	add("/v1/nodes/{id}/ok-to-stop", control, get(getOKToStop))
+	add("/v1/nodes/{id}/metrics", control, get(getNodeMetrics))
+	add("/v1/shards", control, get(getShards))
+	add("/v1/shards/{id}", control, get(getShard))
+	add("/v1/shards/{id}/split", control, post(splitShard))
+	add("/v1/shards/{id}/merge", control, post(mergeShard))
+	add("/v1/shards/{id}/move", control, post(moveReplica))
+	add("/v1/shards/{id}/transfer", control, post(transferLeader))
+	add("/v1/shards/{id}/recover", control, get(getRemains), post(recoverShard))
+	add("/v1/keyspaces", control, read(gateway.NeedToken, getKeyspaces))
+	add("/v1/keyspaces/{id}", control, read(gateway.NeedToken, getKeyspace), other(http.MethodPut, putKeyspace), other(http.MethodDelete, dropKeyspace))
+	add("/v1/rebalance", control, post(rebalance))
+	add("/v1/upgrade/finalize", control, post(finalizeUpgrade))
+	add("/v1/hot", control, read(gateway.NeedToken, getHot))
+	add("/v1/history", control, get(getHistory))
+	add("/v1/problems", control, get(getProblems))
+	add("/v1/slow", control, read(gateway.NeedToken, getSlow))
+	add("/v1/check", control, get(getCheck), post(beginCheck))
+	add("/v1/events", control, get(getEvents))
+	add("/v1/operations", control, get(getOperations))
+	add("/v1/operations/{id}", control, get(getOperation), other(http.MethodDelete, cancelOperation))
+	add("/v1/config", control, get(getConfig), other(http.MethodPut, putConfig), other(http.MethodPatch, patchConfig))
+	add("/v1/rules", control, get(getRules))
+	add("/v1/rules/{id}", control, other(http.MethodPut, putRule), other(http.MethodDelete, deleteRule))
 	// A backup needs no more than a reader's token, and neither does this.
-	add("/v1/backups", control, method{http.MethodPost, gateway.NeedView, "", s.noteBackup})
-	add("/v1/tokens", control, read(gateway.NeedAdmin, s.getTokens), post(s.createToken))
-	add("/v1/tokens/self", control, read(gateway.NeedToken, s.getOwnToken))
-	add("/v1/tokens/{id}", control, other(http.MethodDelete, s.revokeToken))
-	add("/v1/audit", control, read(gateway.NeedAdmin, s.getAudit))
-	add("/v1/limits", control, read(gateway.NeedToken, s.getLimits))
-	add("/v1/version", control, read(gateway.NeedToken, s.getVersion))
-	add("/livez", probe, read(gateway.NeedNothing, s.getLive))
-	add("/readyz", probe, read(gateway.NeedNothing, s.getReady))
-	add("/metrics", probe, read(gateway.NeedLastToken, s.getMetrics))
-	add("/debug/pprof", control, read(gateway.NeedAdmin, s.getProfiles))
-	add("/debug/pprof/", control, read(gateway.NeedAdmin, s.getProfiles))
-	add("/debug/pprof/{profile}", control, read(gateway.NeedAdmin, s.getProfile))
-	add("/openapi.json", control, read(gateway.NeedNothing, s.getOpenAPI))
+	add("/v1/backups", control, method{http.MethodPost, gateway.NeedView, "", controlHandler(noteBackup).serve})
+	add("/v1/tokens", control, read(gateway.NeedAdmin, getTokens), post(createToken))
+	add("/v1/tokens/self", control, read(gateway.NeedToken, getOwnToken))
+	add("/v1/tokens/{id}", control, other(http.MethodDelete, revokeToken))
+	add("/v1/audit", control, read(gateway.NeedAdmin, getAudit))
+	add("/v1/limits", control, read(gateway.NeedToken, getLimits))
+	add("/v1/version", control, read(gateway.NeedToken, getVersion))
+	add("/livez", probe, read(gateway.NeedNothing, getLive))
+	add("/readyz", probe, read(gateway.NeedNothing, getReady))
+	add("/metrics", probe, read(gateway.NeedLastToken, getMetrics))
+	add("/debug/pprof", control, read(gateway.NeedAdmin, getProfiles))
+	add("/debug/pprof/", control, read(gateway.NeedAdmin, getProfiles))
+	add("/debug/pprof/{profile}", control, read(gateway.NeedAdmin, getProfile))
+	add("/openapi.json", control, read(gateway.NeedNothing, getOpenAPI))
 }
 
 // find returns a method, nil if there is none.

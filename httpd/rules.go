@@ -23,7 +23,7 @@ type RuleKeeper interface {
 }
 
 // ruleKeeper returns the part of the control plane that keeps rules, for a request without parameters.
-func (x *exchange) ruleKeeper() (RuleKeeper, error) {
+func (x controlExchange) ruleKeeper() (RuleKeeper, error) {
 	if err := x.plain(); err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (x *exchange) ruleKeeper() (RuleKeeper, error) {
 }
 
 // getRules serves GET /v1/rules.
-func (s *Server) getRules(x *exchange) error {
+func getRules(x controlExchange) error {
 	keeper, err := x.ruleKeeper()
 	if err != nil {
 		return err
@@ -48,7 +48,7 @@ func (s *Server) getRules(x *exchange) error {
 }
 
 // putRule serves PUT /v1/rules/{id}.
-func (s *Server) putRule(x *exchange) error {
+func putRule(x controlExchange) error {
 	keeper, err := x.ruleKeeper()
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func parseRule(name string, body []byte) (kv.Rule, error) {
 }
 
 // deleteRule serves DELETE /v1/rules/{id}.
-func (s *Server) deleteRule(x *exchange) error {
+func deleteRule(x controlExchange) error {
 	keeper, err := x.ruleKeeper()
 	if err != nil {
 		return err

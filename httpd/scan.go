@@ -124,8 +124,8 @@ func (q *query) scanParams() (rq rangeQuery, err error) {
 	return rq, q.done()
 }
 
-// scan serves GET /v1/kv: one page as JSON, or the range as NDJSON.
-func (s *Server) scan(x *exchange) error {
+// scanKeys serves GET /v1/kv: one page as JSON, or the range as NDJSON.
+func scanKeys(x *exchange) error {
 	rq, err := x.query.scanParams()
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (s *Server) scan(x *exchange) error {
 		}
 	}
 	if f == formatNDJSON {
-		return s.streamScan(x, req, paged)
+		return streamScan(x, req, paged)
 	}
 	if rq.snapshot {
 		if err := x.cut(&paged); err != nil {
@@ -253,7 +253,7 @@ func (x *exchange) servedBy(served []kv.Served, asked kv.Consistency) {
 // says so: {"next"} if the limit was reached, {"error","next"} if it broke; next
 // is the cursor to go on with. The deadline applies to each page, and a client
 // has as long to take one.
-func (s *Server) streamScan(x *exchange, req *kv.ScanRequest, paged kv.ScanRequest) error {
+func streamScan(x *exchange, req *kv.ScanRequest, paged kv.ScanRequest) error {
 	if err := x.gate.OpenStream(); err != nil {
 		return err
 	}

@@ -145,7 +145,7 @@ func New(opts Options) *Server {
 		gateway: opts.Gateway,
 	}
 	s.pool.New = func() any { return &exchange{s: s} }
-	s.mux, s.pages = s.routes(), s.consoleRoutes()
+	s.mux, s.pages = s.routes(), consoleRoutes()
 	s.conns = h1.New(&http.Server{
 		Handler:           s,
 		ReadHeaderTimeout: l.HeaderTimeout,

@@ -14,7 +14,7 @@ import (
 const shardsTopMax = 1000
 
 // getShards serves GET /v1/shards: all, the one that owns a key, or those that matter most.
-func (s *Server) getShards(x *exchange) error {
+func getShards(x controlExchange) error {
 	encoded, err := x.query.encoded()
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (s *Server) getShards(x *exchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
-	shards, err := s.opts.Cluster.Shards(x.ctx())
+	shards, err := x.s.opts.Cluster.Shards(x.ctx())
 	if err != nil {
 		return err
 	}
@@ -47,11 +47,11 @@ func (s *Server) getShards(x *exchange) error {
 			return x.refused(kv.CodeUnavailable, "this node does not know the key's shard yet")
 		}
 	case top > 0:
-		nodes, err := s.opts.Cluster.Nodes(x.ctx())
+		nodes, err := x.s.opts.Cluster.Nodes(x.ctx())
 		if err != nil {
 			return err
 		}
-		cluster, err := s.opts.Cluster.Cluster(x.ctx())
+		cluster, err := x.s.opts.Cluster.Cluster(x.ctx())
 		if err != nil {
 			return err
 		}
@@ -141,7 +141,7 @@ func owns(d *kvpb.ShardDescriptor, key []byte) bool {
 }
 
 // getShard serves GET /v1/shards/{id}.
-func (s *Server) getShard(x *exchange) error {
+func getShard(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (s *Server) getShard(x *exchange) error {
 	if err != nil {
 		return invalid("shard: want a decimal number")
 	}
-	shards, err := s.opts.Cluster.Shards(x.ctx())
+	shards, err := x.s.opts.Cluster.Shards(x.ctx())
 	if err != nil {
 		return err
 	}

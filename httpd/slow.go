@@ -49,7 +49,7 @@ func (x *exchange) nameKey() {
 }
 
 // getSlow serves GET /v1/slow.
-func (s *Server) getSlow(x *exchange) (err error) {
+func getSlow(x controlExchange) (err error) {
 	q := timing.Query{Limit: kv.SlowDefault}
 	if v, ok := x.query.take("limit"); ok {
 		if q.Limit, err = strconv.Atoi(v); err != nil || q.Limit < 1 || q.Limit > kv.SlowMax {
@@ -78,7 +78,7 @@ func (s *Server) getSlow(x *exchange) (err error) {
 }
 
 // optionalNode takes the parameter node, an id or a name. It returns 0 if that is missing.
-func (x *exchange) optionalNode() (kv.NodeID, error) {
+func (x controlExchange) optionalNode() (kv.NodeID, error) {
 	if !slices.ContainsFunc(x.query.params, func(p param) bool { return p.name == "node" }) {
 		return 0, nil
 	}

@@ -43,7 +43,7 @@ func (x *exchange) terraform() (t terraformState, id string, err error) {
 }
 
 // getTerraform serves GET of a state.
-func (s *Server) getTerraform(x *exchange) error {
+func getTerraform(x *exchange) error {
 	t, _, err := x.terraform()
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (s *Server) getTerraform(x *exchange) error {
 
 // putTerraform serves POST of a state. Terraform cannot send Quorate-Timeout, and only the state
 // says what Terraform has just changed. So a write has as much time as a request can have.
-func (s *Server) putTerraform(x *exchange) error {
+func putTerraform(x *exchange) error {
 	t, id, err := x.terraform()
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (s *Server) putTerraform(x *exchange) error {
 }
 
 // deleteTerraform serves DELETE of a state.
-func (s *Server) deleteTerraform(x *exchange) error {
+func deleteTerraform(x *exchange) error {
 	t, id, err := x.terraform()
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func (s *Server) deleteTerraform(x *exchange) error {
 }
 
 // lockTerraform serves LOCK. A client that already holds the lock has sent its request again.
-func (s *Server) lockTerraform(x *exchange) error {
+func lockTerraform(x *exchange) error {
 	t, id, body, err := x.terraformLock()
 	if err != nil {
 		return err
@@ -132,7 +132,7 @@ func (s *Server) lockTerraform(x *exchange) error {
 
 // unlockTerraform serves UNLOCK. `terraform force-unlock` sends no id. A state that is not locked
 // is a success: the client may have sent its request again.
-func (s *Server) unlockTerraform(x *exchange) error {
+func unlockTerraform(x *exchange) error {
 	t, id, _, err := x.terraformLock()
 	if err != nil {
 		return err

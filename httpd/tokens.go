@@ -13,7 +13,7 @@ import (
 const tokenBodyMax = 1 << 20
 
 // tokens returns the part of the control plane that manages tokens.
-func (x *exchange) tokens() (Tokens, error) {
+func (x controlExchange) tokens() (Tokens, error) {
 	if x.s.opts.Tokens == nil {
 		return nil, x.refused(kv.CodeUnavailable, "this node has no control plane")
 	}
@@ -21,7 +21,7 @@ func (x *exchange) tokens() (Tokens, error) {
 }
 
 // getTokens serves GET /v1/tokens.
-func (s *Server) getTokens(x *exchange) error {
+func getTokens(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (s *Server) getTokens(x *exchange) error {
 }
 
 // getOwnToken serves GET /v1/tokens/self: what the caller's token may do.
-func (s *Server) getOwnToken(x *exchange) error {
+func getOwnToken(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (s *Server) getOwnToken(x *exchange) error {
 
 // createToken serves POST /v1/tokens. Its answer is the one place where the token is
 // shown.
-func (s *Server) createToken(x *exchange) error {
+func createToken(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (s *Server) createToken(x *exchange) error {
 	return x.replyWith(http.StatusCreated, out)
 }
 
-func (x *exchange) tokenBody() (kv.TokenOrder, error) {
+func (x controlExchange) tokenBody() (kv.TokenOrder, error) {
 	mt, err := x.mediaType()
 	if err != nil {
 		return kv.TokenOrder{}, err
@@ -139,7 +139,7 @@ func (r *reader) grant(names fields) (g kv.Grant) {
 }
 
 // revokeToken serves DELETE /v1/tokens/{id}.
-func (s *Server) revokeToken(x *exchange) error {
+func revokeToken(x controlExchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}

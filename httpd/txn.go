@@ -48,7 +48,7 @@ func parseTxn(body []byte) (*kvpb.Txn, error) {
 }
 
 // runTxn serves POST /v1/txn.
-func (s *Server) runTxn(x *exchange) error {
+func runTxn(x *exchange) error {
 	if err := x.plain(); err != nil {
 		return err
 	}

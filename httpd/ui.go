@@ -24,7 +24,7 @@ var (
 // consoleRoutes returns the endpoints of the web console by path. They are not among the
 // routes of the API, which its document lists. The files are the same for everyone and
 // hold nothing of the cluster, so they need no token; the requests of the page do.
-func (s *Server) consoleRoutes() map[string]*endpoint {
+func consoleRoutes() map[string]*endpoint {
 	serve := func(route string, handle func(*exchange) error) *endpoint {
 		return &endpoint{route: route, class: gateway.ClassControl, allow: "GET, HEAD", methods: []method{{http.MethodGet, gateway.NeedNothing, "", handle}}}
 	}

@@ -85,9 +85,9 @@ func (q *query) wait() (time.Duration, error) {
 	return wait, nil
 }
 
-// watch serves GET /v1/watch: the changes of a range as lines or server-sent events, without an end,
+// watchKeys serves GET /v1/watch: the changes of a range as lines or server-sent events, without an end,
 // or the next ones as JSON.
-func (s *Server) watch(x *exchange) error {
+func watchKeys(x *exchange) error {
 	req, err := x.watchParams()
 	if err != nil {
 		return err
