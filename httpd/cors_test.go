@@ -46,6 +46,7 @@ func TestAllowedOriginsCannotAdminister(t *testing.T) {
 		keyPrefix + "k": "GET, HEAD, PUT, DELETE, POST", "/v1/watch": "GET, HEAD", "/v1/txn": "POST", "/v1/keyspaces/a/leases/1/renew": "POST",
 		"/v1/keyspaces/a": "GET, HEAD", "/livez": "GET, HEAD",
 		"/v1/keyspaces/a/load": "", "/v1/tokens": "", "/v1/config": "", "/v1/nodes/1": "", "/v1/audit": "", "/metrics": "",
+		"/v1/slow": "", "/v1/hot": "",
 	} {
 		if a := g.fromPage(appOrigin, "OPTIONS", target, ""); a.header.Get("Access-Control-Allow-Methods") != want || (a.status == 204) != (want != "") {
 			t.Errorf("preflight for %s: %d %v", target, a.status, a.header)
@@ -63,5 +64,20 @@ func TestAllowedOriginsNeedAToken(t *testing.T) {
 	a := newGuardedRig(t, allowApp).fromPage(appOrigin, "PUT", keyPrefix+"app/k", "")
 	if a.status != 401 || a.header.Get("Access-Control-Allow-Origin") != appOrigin {
 		t.Errorf("%d %v", a.status, a.header)
+	}
+}
+
+func TestPagesCanTraceAndTime(t *testing.T) {
+	g := newOpenRig(t, allowApp)
+	allowed := g.fromPage(appOrigin, "OPTIONS", keyPrefix+"k", "").header.Get("Access-Control-Allow-Headers")
+	for _, name := range []string{"Baggage", "Cache-Control", "Quorate-Waited", "X-Requested-With"} {
+		if !strings.Contains(allowed, name) {
+			t.Errorf("%s is not among %s", name, allowed)
+		}
+	}
+	for origin, want := range map[string]string{appOrigin: appOrigin, "https://other.example": ""} {
+		if got := g.fromPage(origin, "GET", keyPrefix+"k", "").header.Get("Timing-Allow-Origin"); got != want {
+			t.Errorf("Timing-Allow-Origin for %s: %q", origin, got)
+		}
 	}
 }

@@ -271,6 +271,26 @@ func (s *headerSlab) written(x *exchange, w kv.Written) {
 	}
 }
 
+// resumeWait reads how long the client has waited: with earlier requests, and with earlier attempts of this
+// one. The latter is a header, because a retry must not change the query, which is part of the fingerprint.
+func (w *write) resumeWait(x *exchange) (err error) {
+	w.waited, err = x.query.waited()
+	if err != nil {
+		return err
+	}
+	text, given, err := x.header("Quorate-Waited")
+	if err != nil || !given {
+		return err
+	}
+	spent, err := time.ParseDuration(text)
+	if err != nil || spent < 0 {
+		return invalid("Quorate-Waited: want a duration like 5s")
+	}
+	spent = min(spent, w.wait-time.Nanosecond) // a wait of 0 would mean that none was given
+	w.wait, w.waited = w.wait-spent, w.waited+spent
+	return nil
+}
+
 // putKey serves PUT of one key.
 func putKey(x *exchange) error {
 	w, err := x.newWrite(kvpb.OpKind_OP_PUT, true)
@@ -278,7 +298,7 @@ func putKey(x *exchange) error {
 		w.wait, err = x.query.wait()
 	}
 	if err == nil && w.wait > 0 {
-		w.waited, err = x.query.waited()
+		err = w.resumeWait(x)
 	}
 	if err != nil {
 		return err

@@ -37,6 +37,16 @@ func TestWriteWaits(t *testing.T) {
 	r.want(<-answers, 503, "draining", "not-applied")
 }
 
+func TestRetryWaitsOnlyForTheRest(t *testing.T) {
+	for header, want := range map[string]time.Duration{"20s": 40 * time.Second, "1h": time.Nanosecond} {
+		w := write{wait: time.Minute}
+		err := w.resumeWait(&exchange{r: &http.Request{Header: http.Header{"Quorate-Waited": {header}}}})
+		if err != nil || w.wait != want || w.waited != time.Minute-want {
+			t.Errorf("after %s: wait %v, waited %v, %v", header, w.wait, w.waited, err)
+		}
+	}
+}
+
 func TestWritesThatCannotWait(t *testing.T) {
 	r := newRig(t)
 	for _, bad := range []struct {
@@ -49,6 +59,7 @@ func TestWritesThatCannotWait(t *testing.T) {
 		{http.MethodPut, "wait=2m", []string{"If-None-Match", "*"}},
 		{http.MethodPut, "wait=1s&waited=-1s", []string{"If-None-Match", "*"}},
 		{http.MethodPut, "wait=1s&waited=2562047h", []string{"If-None-Match", "*"}},
+		{http.MethodPut, "wait=1s", []string{"If-None-Match", "*", "Quorate-Waited", "-1s"}},
 		{http.MethodPut, "waited=1s", []string{"If-None-Match", "*"}},
 		{http.MethodPut, "wait=0s", []string{"If-None-Match", "*"}},
 		{http.MethodDelete, "wait=1s", []string{"If-None-Match", "*"}},
