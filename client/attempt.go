@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -18,6 +17,8 @@ type schedule struct {
 	start    time.Time
 	deadline time.Time
 	server   time.Duration // for Quorate-Timeout; ends before the deadline
+	wait     time.Duration // the part of the time in which the server may wait
+	waited   time.Duration // for Quorate-Waited
 	explain  bool          // ask for Server-Timing
 }
 
@@ -36,6 +37,8 @@ func (e *transportError) Unwrap() error { return e.err }
 // call is the state of one call between its attempts.
 type call struct {
 	req         *request
+	began       time.Time
+	reached     bool // some attempt has reached a node
 	deadline    time.Time
 	attemptTime time.Duration // the most for one attempt while another may follow
 	attempts    int
@@ -56,7 +59,7 @@ func newCall(ctx context.Context, cfg *Config, req *request, now time.Time) call
 			req.idempotencyKey = newIdempotencyKey()
 		}
 	}
-	st := call{req: req, deadline: now.Add(cfg.Timeout), attemptsMax: cfg.Retry.Attempts}
+	st := call{req: req, began: now, deadline: now.Add(cfg.Timeout), attemptsMax: cfg.Retry.Attempts}
 	if req.pinned != nil {
 		st.attemptsMax = 1
 	}
@@ -74,26 +77,51 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 	if err := ctx.Err(); err != nil {
 		return response{}, c.refusal(req, kv.CodeTimeout, "the context had ended before the call", err)
 	}
-	now := time.Now()
-	st := newCall(ctx, &c.cfg, req, now)
-	if refused := c.address(ctx, req, st.deadline.Sub(now)/4); refused != nil {
+	st := newCall(ctx, &c.cfg, req, time.Now())
+	if req.inLine() {
+		waiting, cancel := context.WithCancel(ctx)
+		defer cancel()
+		if !req.urgent {
+			defer context.AfterFunc(c.life, cancel)()
+		}
+		return st.run(waiting, c)
+	}
+	if !req.urgent && c.cfg.Transport == nil {
+		if err := c.turns.take(ctx, c.life, st.deadline.Add(-lastAttempt)); err != nil {
+			e := c.refusal(req, kv.CodeTimeout, "the call ended while it waited for one of the client's connections", err)
+			e.Retryable = true
+			return response{}, e
+		}
+		defer c.turns.release()
+	}
+	return st.run(ctx, c)
+}
+
+// run makes the attempts of a call.
+func (st *call) run(ctx context.Context, c *Client) (response, error) {
+	req := st.req
+	if refused := c.address(ctx, req, time.Until(st.deadline)/4); refused != nil {
 		return response{}, refused
 	}
 	if !st.resume(ctx, c) {
 		return response{}, st.final()
 	}
-	now = time.Now()
-	st.attemptTime = c.attemptTime(req, st.deadline.Sub(now))
+	now := time.Now()
+	st.attemptTime = attemptTime(c, req, st.deadline.Sub(now))
 	if req.pinned == nil && c.calls.Add(1) > measureAfter {
 		c.measureGiven(now)
 	}
 	for {
-		ep, routed := c.choose(&st, now)
+		ep, routed := c.choose(st, now)
 		st.attempts++
 		st.routed = routed
-		resp, err := c.explained(ctx, ep, req, c.schedule(&st, now))
+		at := st.schedule(c, now)
+		resp, err := c.explained(ctx, ep, req, at)
 		if routed {
 			c.routes.observe(ep, req, &resp, err, now)
+		}
+		if resp.resent && req.batch != nil {
+			req.batch.lost = true
 		}
 		var failure *Error
 		if err == nil {
@@ -106,24 +134,46 @@ func (c *Client) do(ctx context.Context, req *request) (response, error) {
 		if te, ok := err.(*transportError); ok && te.unsent && ep.own != nil {
 			st.attemptsMax++ // an address that the caller has not given costs it no attempt
 		}
-		began := now
 		now = time.Now()
-		st.deadline = st.deadline.Add(min(now.Sub(began), req.wait)) // waiting does not count
-		lost := max(now.Sub(began)-req.wait, 0)
+		lost := max(now.Sub(at.start)-at.wait, 0)
+		st.excuseWait(ctx, &c.cfg, at, err, now)
 		again := false
 		if err == nil {
-			again = c.answered(&st, ep, &resp, failure, now, lost)
+			again = st.answered(c, ep, &resp, failure, now, lost)
 		} else {
-			again = c.unanswered(ctx, &st, ep, err, now, lost)
+			again = st.unanswered(ctx, c, ep, err, now, lost)
 		}
-		if err == nil && req.parts == nil && c.readdress(ctx, &st, ep) {
+		if req.batch != nil && !resp.ok() && st.refused == 0 && st.lastError.Outcome == kv.OutcomeUnknown {
+			req.batch.lost = true
+		}
+		if err == nil && req.parts == nil && st.readdress(ctx, c, ep) {
 			now = time.Now()
 			continue
 		}
-		if !again || req.parts != nil && !st.unknown || !c.wait(ctx, &st, now) {
+		if !again || req.parts != nil && !st.unknown || !st.wait(ctx, c, now) {
 			return response{}, st.final()
 		}
 		now = time.Now()
+	}
+}
+
+// excuseWait keeps the time that a request may wait from counting against the call, after a failed attempt.
+func (st *call) excuseWait(ctx context.Context, cfg *Config, at schedule, err error, now time.Time) {
+	if !st.req.inLine() {
+		st.deadline = st.deadline.Add(min(now.Sub(at.start), at.wait))
+		return
+	}
+	te, _ := err.(*transportError)
+	st.reached = st.reached || te == nil || !te.unsent
+	if !st.reached { // a wrong address should not take the whole wait to show
+		return
+	}
+	st.deadline = st.began.Add(st.req.wait + cfg.Timeout)
+	if d, ok := ctx.Deadline(); ok && d.Before(st.deadline) {
+		st.deadline = d
+	}
+	if at.wait > 0 && cfg.Retry.Attempts == AttemptsDefault {
+		st.attemptsMax++
 	}
 }
 
@@ -138,7 +188,7 @@ func (st *call) resume(ctx context.Context, c *Client) bool {
 		return true
 	}
 	st.attempts, st.lastError = 1, new(*refusal)
-	return st.attemptsMax > 1 && c.wait(ctx, st, time.Now())
+	return st.attemptsMax > 1 && st.wait(ctx, c, time.Now())
 }
 
 // readdressMax bounds how often one call changes its token or its cluster.
@@ -147,7 +197,7 @@ const readdressMax = 3
 // readdress prepares another attempt after a misaddressed one, and reports whether it may be made. A
 // write that may have been applied keeps its token and its cluster, because its idempotency key means
 // nothing under another.
-func (c *Client) readdress(ctx context.Context, st *call, ep *endpoint) bool {
+func (st *call) readdress(ctx context.Context, c *Client, ep *endpoint) bool {
 	left := time.Until(st.deadline)
 	if st.readdressed == readdressMax || left < lastAttempt || !c.misaddressed(st.req, ep, st.lastError) {
 		return false
@@ -191,7 +241,7 @@ func (c *Client) choose(st *call, now time.Time) (ep *endpoint, routed bool) {
 const attemptMin = 100 * time.Millisecond
 
 // attemptTime returns how long one attempt of a call may take, so that two more fit into its total.
-func (c *Client) attemptTime(req *request, total time.Duration) time.Duration {
+func attemptTime(c *Client, req *request, total time.Duration) time.Duration {
 	if req.slow {
 		return total
 	}
@@ -199,7 +249,7 @@ func (c *Client) attemptTime(req *request, total time.Duration) time.Duration {
 		return c.cfg.Retry.AttemptTimeout
 	}
 	limit := cmp.Or(c.cfg.Retry.AttemptTimeout, c.cfg.Timeout*2/5)
-	if len(c.endpoints.given) > 1 || c.cfg.RouteToLeader || req.urgent {
+	if len(c.endpoints.given) > 1 || c.cfg.RouteToLeader || req.urgent || c.transport.dialer.several(c.endpoints.given[0].host) {
 		return min(limit, max(total*2/5, attemptMin))
 	}
 	return limit // no other node could do better, so a slow one gets its time
@@ -207,8 +257,18 @@ func (c *Client) attemptTime(req *request, total time.Duration) time.Duration {
 
 // schedule leaves the server a little less than the attempt's time, so that its
 // own account of what happened arrives before we hang up.
-func (c *Client) schedule(st *call, now time.Time) schedule {
+func (st *call) schedule(c *Client, now time.Time) schedule {
 	left := st.deadline.Sub(now)
+	wait, waited := st.req.wait, time.Duration(0)
+	switch {
+	case !st.req.inLine():
+	case st.req.urgent:
+		wait, waited = 0, wait
+	case st.attempts > 1:
+		waited = now.Sub(st.began)
+		wait = max(wait-waited, 0)
+		left = min(left, c.cfg.Timeout)
+	}
 	if st.attempts < st.attemptsMax && st.req.repeatable() {
 		if st.routed && c.cfg.Retry.AttemptTimeout == 0 {
 			left = max(left*2/5, min(left, attemptMin))
@@ -219,12 +279,12 @@ func (c *Client) schedule(st *call, now time.Time) schedule {
 		left = min(left, st.attemptTime)
 	}
 	server := left - min(left/10, 200*time.Millisecond)
-	return schedule{start: now, deadline: now.Add(left + st.req.wait), server: max(server, time.Millisecond)}
+	return schedule{start: now, deadline: now.Add(left + wait), server: max(server, time.Millisecond), wait: wait, waited: waited}
 }
 
 // answered handles an answer that is not a success and reports whether to try again. lost is
 // how long the attempt took.
-func (c *Client) answered(st *call, ep *endpoint, resp *response, e *Error, now time.Time, lost time.Duration) bool {
+func (st *call) answered(c *Client, ep *endpoint, resp *response, e *Error, now time.Time, lost time.Duration) bool {
 	if e.Version == 0 && e.Code == kv.CodeConditionFailed {
 		e.Version = resp.version
 	}
@@ -251,7 +311,7 @@ func (c *Client) answered(st *call, ep *endpoint, resp *response, e *Error, now 
 }
 
 // unanswered does the same for an attempt without an answer.
-func (c *Client) unanswered(ctx context.Context, st *call, ep *endpoint, err error, now time.Time, lost time.Duration) bool {
+func (st *call) unanswered(ctx context.Context, c *Client, ep *endpoint, err error, now time.Time, lost time.Duration) bool {
 	var te *transportError
 	if !errors.As(err, &te) {
 		te = &transportError{err: err}
@@ -307,7 +367,7 @@ const lastAttempt = 50 * time.Millisecond
 
 // wait pauses between two attempts, and then until the budget allows a retry. It returns false if the
 // call ends instead, because too little time would be left or ctx is done.
-func (c *Client) wait(ctx context.Context, st *call, now time.Time) bool {
+func (st *call) wait(ctx context.Context, c *Client, now time.Time) bool {
 	d := st.backoff(c, st.deadline.Sub(now)-lastAttempt)
 	for pauses := st.attempts + 1; st.deadline.Sub(now.Add(d)) >= lastAttempt; pauses++ {
 		if d > 0 {
@@ -373,12 +433,10 @@ func (p *RetryPolicy) backoff(tries int) time.Duration {
 // may have been applied and the last error does not settle that.
 func (st *call) final() error {
 	e := st.lastError
-	e.Attempts = st.attempts
-	if !st.unknown || e.Outcome == kv.OutcomeUnknown || definite(e) {
-		return e
+	e.Attempts, e.IdempotencyKey = st.attempts, st.req.idempotencyKey
+	if st.unknown && !definite(e) {
+		e.doubt()
 	}
-	e.Detail = fmt.Sprintf("an earlier attempt may have been applied; the last one: %s: %s", e.Code, e.Detail)
-	e.Code, e.Outcome, e.Retryable = kv.CodeOutcomeUnknown, kv.OutcomeUnknown, true
 	return e
 }
 

@@ -15,6 +15,8 @@ type Client struct {
 	guard     clusterGuard
 	calls     atomic.Int64
 	retries   retryBudget
+	turns     turns
+	warnings  warnings
 
 	gets, puts atomic.Int32 // the calls under way that could be combined
 
@@ -37,7 +39,8 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{cfg: cfg, endpoints: set}
+	c := &Client{cfg: cfg, endpoints: set, warnings: warnings{log: cfg.Logger}}
+	c.turns = make(turns, max(callsPerEndpoint, min(cfg.IdleConnsPerEndpoint, 1<<20))*len(set.given))
 	c.guard.verdict.Store(&clusterVerdict{unasked: len(set.given) > 1})
 	c.life, c.end = context.WithCancel(context.Background())
 	c.transport = newTransport(cfg)
@@ -47,7 +50,7 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Close ends watches and waits between attempts, closes idle connections and waits for what
+// Close ends watches, waits for keys and waits between attempts, closes idle connections and waits for what
 // the client does in the background. Calls that are under way finish their attempt, also
 // those that share a request; later calls are refused.
 func (c *Client) Close() error {

@@ -56,6 +56,7 @@ func (c *Client) sendPuts(members []*member[PutResult], _ time.Duration) bool {
 	for _, m := range members {
 		if !m.answered {
 			own := *e // it may be the verdict on another put
+			own.IdempotencyKey = ""
 			own.Code, own.Outcome, own.Retryable = kv.CodeOutcomeUnknown, kv.OutcomeUnknown, true
 			m.answered, m.err = true, &own
 		}

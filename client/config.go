@@ -3,6 +3,7 @@ package client
 import (
 	"crypto/tls"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
@@ -66,7 +67,8 @@ type Config struct {
 	// certificates and authorities are used. It may be called from several goroutines at once.
 	TLSSource func() *tls.Config
 
-	// IdleConnsPerEndpoint is how many idle connections are kept per endpoint.
+	// IdleConnsPerEndpoint is how many idle connections are kept per endpoint. The client sends as many
+	// calls at once per endpoint, but at least 512; further calls queue.
 	IdleConnsPerEndpoint int
 
 	// IdleConnTimeout closes connections that were idle for so long. It must be
@@ -82,8 +84,15 @@ type Config struct {
 
 	// TokenSource, if set, supplies renewed tokens; see TokenFile. New calls it unless Token is set. After
 	// that it is called at most once a second, and when a node refuses the token. If it then fails or
-	// returns "", the last token stays in use. It should return quickly.
+	// returns "", the last token stays in use: see TokenGrace. It should return quickly.
 	TokenSource func() (string, error)
+
+	// TokenGrace is how long a token stays in use after TokenSource has last returned it. After that, requests
+	// have no token, as a logout requires. 0 = without a limit, and with a warning.
+	TokenGrace time.Duration
+
+	// Logger gets one warning for each kind of call that is valid, but often a mistake; nil = slog.Default().
+	Logger *slog.Logger
 
 	// UserAgent is sent with each request; "" = "quorate-go".
 	UserAgent string
@@ -97,7 +106,8 @@ type Config struct {
 // that has failed keeps pausing, and ends with its error if its time runs out.
 type RetryPolicy struct {
 	// Attempts bounds the attempts of a call; 0 = AttemptsDefault, 1 = never
-	// retry, in which case writes carry no idempotency key unless given one.
+	// retry, in which case writes carry no idempotency key unless given one. With the default,
+	// attempts within the Wait of a put or a lock do not count.
 	Attempts int
 
 	// AttemptTimeout bounds one attempt while another may follow, so that a node
@@ -136,7 +146,7 @@ func (cfg Config) withDefaults() (Config, error) {
 		return cfg, fmt.Errorf("client: EndpointsOnly and RouteToLeader exclude each other")
 	case cfg.Timeout < time.Millisecond || cfg.Timeout > kv.RequestTimeoutMax:
 		return cfg, fmt.Errorf("client: timeout %s: want 1ms to %s", cfg.Timeout, kv.RequestTimeoutMax)
-	case cfg.DialTimeout < 0 || cfg.IdleConnTimeout < 0 || cfg.Retry.AttemptTimeout < 0:
+	case cfg.DialTimeout < 0 || cfg.IdleConnTimeout < 0 || cfg.Retry.AttemptTimeout < 0 || cfg.TokenGrace < 0:
 		return cfg, fmt.Errorf("client: a timeout is negative")
 	case cfg.Retry.Attempts < 0:
 		return cfg, fmt.Errorf("client: %d attempts: want at least 1", cfg.Retry.Attempts)

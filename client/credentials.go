@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -42,19 +41,22 @@ func checkToken(token string) error {
 
 // tokens supplies the Authorization header.
 type tokens struct {
-	source func() (string, error) // nil: the token never changes
-	latest atomic.Pointer[bearer]
-	mu     sync.Mutex // held while source runs
+	source   func() (string, error) // nil: the token never changes
+	grace    time.Duration
+	warnings warnings
+	latest   atomic.Pointer[bearer]
+	mu       sync.Mutex // held while source runs
 }
 
 type bearer struct {
-	header string // "" = none
-	read   time.Time
+	header string    // "" = none
+	read   time.Time // when the source was last called
+	found  time.Time // when it last returned a token
 }
 
 func newTokens(cfg *Config) *tokens {
-	t := &tokens{source: cfg.TokenSource}
-	t.latest.Store(&bearer{header: authorization(cfg.Token), read: time.Now()})
+	t := &tokens{source: cfg.TokenSource, grace: cfg.TokenGrace, warnings: warnings{log: cfg.Logger}}
+	t.latest.Store(&bearer{header: authorization(cfg.Token), read: time.Now(), found: time.Now()})
 	return t
 }
 
@@ -87,13 +89,21 @@ func (t *tokens) renewed(refused string) bool {
 	return t.latest.Load().header != refused
 }
 
-// readLocked keeps the last token if the source has none, as while a file is being replaced.
+// readLocked keeps the last token for the grace period if the source has none, as while a file is being
+// replaced.
 func (t *tokens) readLocked() {
 	token, err := t.source()
-	if err != nil || checkToken(token) != nil {
-		token = ""
+	b := *t.latest.Load()
+	b.read = time.Now()
+	switch {
+	case err == nil && token != "" && checkToken(token) == nil:
+		b.header, b.found = authorization(token), b.read
+	case t.grace == 0 && b.header != "":
+		t.warnings.once("TokenSource has no token, so the last one stays in use: set Config.TokenGrace to drop it")
+	case elapsed(b.found) >= t.grace:
+		b.header = ""
 	}
-	t.latest.Store(&bearer{header: cmp.Or(authorization(token), t.latest.Load().header), read: time.Now()})
+	t.latest.Store(&b)
 }
 
 // dialTLS connects with the configuration that Config.TLSSource returns now.

@@ -39,6 +39,8 @@ func (c *Client) DeleteInSteps(ctx context.Context, r Range, progress func(delet
 		var res DeleteResult
 		if last && rest.Start == "" && rest.End == "" {
 			res, err = c.DeleteAll(ctx)
+		} else if last && rest.End == "" {
+			res, err = c.DeleteFrom(ctx, rest.Start)
 		} else if last {
 			res, err = c.DeleteRange(ctx, rest.Start, rest.End)
 		} else {

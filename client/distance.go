@@ -102,11 +102,13 @@ func (e *endpoint) nextAge(before time.Duration) time.Duration {
 	return age
 }
 
-// background runs fn in a goroutine that Close waits for, unless the client is closed.
-func (c *Client) background(fn func()) {
+// background runs fn in a goroutine that Close waits for. It reports false if the client is closed.
+func (c *Client) background(fn func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.closed.Load() {
-		c.tasks.Go(fn)
+	if c.closed.Load() {
+		return false
 	}
+	c.tasks.Go(fn)
+	return true
 }

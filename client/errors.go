@@ -35,6 +35,14 @@ type Error struct {
 	Attempts   int           // how many were made
 	Cause      error         // the failure of the connection, or the context's error
 
+	// IdempotencyKey is that of the failed write. Pass it to the same call to apply the write once. It is ""
+	// if there is none, as for a put without options that has shared a request with others.
+	IdempotencyKey string
+
+	// Commit is set if Transact does not know whether its writes were applied. Pass it to Client.Txn, which
+	// applies them once. If a condition then fails, they were not applied: call Transact again.
+	Commit *Txn
+
 	body []byte // of the answer
 }
 
@@ -55,6 +63,14 @@ func (e *Error) Error() string {
 		text += " [request " + e.RequestID + "]"
 	}
 	return text
+}
+
+// doubt turns the error of a write into one whose outcome is unknown because of an earlier attempt.
+func (e *Error) doubt() {
+	if e.Outcome != kv.OutcomeUnknown {
+		e.Detail = fmt.Sprintf("an earlier attempt may have been applied; the last one: %s: %s", e.Code, e.Detail)
+		e.Code, e.Outcome, e.Retryable = kv.CodeOutcomeUnknown, kv.OutcomeUnknown, true
+	}
 }
 
 // Unwrap returns the cause.

@@ -132,13 +132,13 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, o PutOptions
 	return c.put(ctx, key, value, o)
 }
 
-func (c *Client) put(ctx context.Context, key string, value []byte, o PutOptions) (PutResult, error) {
+func putRequest(key string, value []byte, o PutOptions) (request, error) {
 	req := request{
 		method: http.MethodPut, body: value, key: key, route: true,
 		contentType: o.ContentType, idempotencyKey: o.IdempotencyKey, wait: o.Wait,
 	}
 	if err := req.require(o.IfUnchanged, o.IfMatch, o.IfAbsent); err != nil {
-		return PutResult{}, err
+		return request{}, err
 	}
 	var query queryString
 	if o.TTL != 0 {
@@ -157,6 +157,14 @@ func (c *Client) put(ctx context.Context, key string, value []byte, o PutOptions
 		}
 	}
 	req.target = keyTarget(key, query.String())
+	return req, nil
+}
+
+func (c *Client) put(ctx context.Context, key string, value []byte, o PutOptions) (PutResult, error) {
+	req, err := putRequest(key, value, o)
+	if err != nil {
+		return PutResult{}, err
+	}
 	resp, err := c.do(ctx, &req)
 	if err != nil {
 		return PutResult{}, err
@@ -199,14 +207,32 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string) (DeleteResult,
 	return c.delete(ctx, request{method: http.MethodDelete, target: "/v1/kv?" + q.String()})
 }
 
-// DeleteRange removes the keys in [start, end), not atomically; an empty end
-// has no bound. A range without any bound is refused.
+// DeleteRange removes the keys in [start, end), not atomically. An empty end has no bound, and logs a
+// warning. A range without any bound is refused. Prefer DeleteBetween and DeleteFrom, with which a variable
+// that was never set cannot widen the range.
 func (c *Client) DeleteRange(ctx context.Context, start, end string) (DeleteResult, error) {
+	if end == "" {
+		c.warnings.once("DeleteRange with an empty end deletes all keys from its start on: use DeleteFrom or DeleteBetween")
+		return c.DeleteFrom(ctx, start)
+	}
 	var q queryString
 	q.add("start", start)
-	if end != "" {
-		q.add("end", end)
+	q.add("end", end)
+	return c.delete(ctx, request{method: http.MethodDelete, target: "/v1/kv?" + q.String()})
+}
+
+// DeleteBetween removes the keys in [start, end), not atomically. It refuses an empty bound.
+func (c *Client) DeleteBetween(ctx context.Context, start, end string) (DeleteResult, error) {
+	if start == "" || end == "" {
+		return DeleteResult{}, &Error{Code: kv.CodeInvalid, Outcome: kv.OutcomeNotApplied, Detail: "DeleteBetween needs a start and an end"}
 	}
+	return c.DeleteRange(ctx, start, end)
+}
+
+// DeleteFrom removes all keys from start on, not atomically. The server refuses an empty start.
+func (c *Client) DeleteFrom(ctx context.Context, start string) (DeleteResult, error) {
+	var q queryString
+	q.add("start", start)
 	return c.delete(ctx, request{method: http.MethodDelete, target: "/v1/kv?" + q.String()})
 }
 

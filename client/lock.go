@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -48,10 +49,14 @@ type LockOptions struct {
 // goes to another node, and the client keeps its place.
 const lockWait = 30 * time.Second
 
+// abandonTimeout bounds the release of a lock whose acquisition has failed.
+const abandonTimeout = 3 * time.Second
+
 var errReleased = errors.New("the lock was released")
 
 // Lock acquires a lock, and renews it until Release is called or ctx ends. If another client holds
-// the lock, IsConditionFailed is true of the error.
+// the lock, IsConditionFailed is true of the error. If a call that fails may have taken the lock, the
+// client releases it in the background, and Close waits for that.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	if o.TTL == 0 {
 		o.TTL = 15 * time.Second
@@ -62,20 +67,47 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 	for began := time.Now(); ; {
 		sent := time.Now()
 		waited := sent.Sub(began).Truncate(time.Millisecond)
-		put, err := c.Put(ctx, key, o.Value, PutOptions{TTL: o.TTL, IfAbsent: true, Wait: min(max(o.Wait-waited, 0), lockWait), Waited: waited})
+		options := PutOptions{
+			TTL: o.TTL, IfAbsent: true, Wait: min(max(o.Wait-waited, 0), lockWait), Waited: waited, IdempotencyKey: newIdempotencyKey(),
+		}
+		put, err := c.Put(ctx, key, o.Value, options)
 		l := &Lock{client: c, key: key, version: put.Version, ttl: o.TTL, grace: o.Grace, refused: o.Refused, done: make(chan struct{})}
 		// The lock began at some time since the request was sent. Renew it to know when it ends.
 		if err == nil && elapsed(sent) > l.interval() {
 			sent = time.Now()
 			err = l.confirm(ctx)
 		}
+		if err == nil && c.closed.Load() {
+			err = c.refusal(&request{}, kv.CodeUnavailable, errClosed.Error(), errClosed)
+		}
 		if err == nil {
 			l.start(ctx, sent)
 			return l, nil
 		}
+		if IsOutcomeUnknown(err) || l.version != 0 && !IsConditionFailed(err) {
+			l.abandon(ctx, slices.Clone(o.Value), options)
+		}
 		if !IsConditionFailed(err) || time.Since(began) >= o.Wait {
 			return nil, err
 		}
+	}
+}
+
+// abandon releases a lock that a put may have taken. It repeats the put without its wait: the response has
+// the lock's version, or is a refusal that also holds for a copy of the put that arrives later.
+func (l *Lock) abandon(ctx context.Context, value []byte, o PutOptions) {
+	release := func() {
+		ctx, cancel := context.WithTimeout(context.WithValue(context.WithoutCancel(ctx), underWay{}, true), abandonTimeout)
+		defer cancel()
+		req, _ := putRequest(l.key, value, o) // it was valid before
+		req.urgent = true
+		if resp, err := l.client.do(ctx, &req); err == nil && resp.version != 0 {
+			_, _ = l.client.Delete(ctx, l.key, DeleteOptions{IfMatch: resp.version}) // otherwise it expires
+		}
+	}
+	if !l.client.background(release) {
+		release()
+		l.client.transport.closeIdle()
 	}
 }
 

@@ -19,8 +19,6 @@ type request struct {
 
 	contentType    string
 	accept         string
-	ifMatch        string
-	ifNoneMatch    string
 	idempotencyKey string
 	fence          string
 
@@ -34,17 +32,21 @@ type request struct {
 	key   string
 
 	addressing
+	preconditions
 
 	// slow requests take seconds at a healthy node, so one attempt gets all the time of the call.
 	slow bool
 
 	// urgent requests are retried within the context's deadline even at a single endpoint, which may
-	// be a load balancer with one node that hangs.
+	// be a load balancer with one node that hangs. They wait neither for a connection nor for a key.
 	urgent bool
 
 	// parts, if set, reads a successful answer to several calls, and returns the failure of one. Such a
 	// request is sent again only while it is in doubt: otherwise the calls do better alone.
 	parts func(*response) *Error
+
+	// batch, if set, collects the results of a batch over its attempts.
+	batch *batchProgress
 
 	// pinned requests are about the endpoint itself: they go to it and nowhere else.
 	pinned *endpoint
@@ -56,15 +58,23 @@ type addressing struct {
 	cluster string // the only one that may serve it; "" = any
 }
 
+// preconditions is the part of a request that require sets.
+type preconditions struct{ ifMatch, ifNoneMatch string }
+
 // repeatable reports whether the request may be sent again after an attempt
 // that may have been applied (invariant 1).
 func (r *request) repeatable() bool { return r.read || r.twice || r.idempotencyKey != "" }
+
+// inLine reports whether the request is a put that waits for its key. All its attempts share one wait.
+func (r *request) inLine() bool { return r.wait > 0 && r.ifNoneMatch != "" }
 
 // failure returns the error in an answer, nil if it is a success.
 func (r *request) failure(resp *response) *Error {
 	switch {
 	case !resp.ok():
 		return decodeProblem(resp.status, resp.body, r.read)
+	case r.batch != nil:
+		return r.batch.merge(resp)
 	case r.parts != nil:
 		return r.parts(resp)
 	}

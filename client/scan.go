@@ -39,6 +39,9 @@ type Page struct {
 // element.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
+		if r.Delimiter != "" {
+			c.warnings.once("Scan ignores Range.Delimiter: use Page, which returns the common prefixes")
+		}
 		r.Delimiter = ""
 		left := r.Limit
 		for cursor := ""; ; {

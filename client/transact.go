@@ -30,7 +30,7 @@ type reading struct {
 // run several times, and should have no effects outside tx.
 //
 // If fn returns an error, nothing is written, and Transact returns that error. IsOutcomeUnknown is
-// true of the error if the writes may have been applied.
+// true of the error if the writes may have been applied; Error.Commit then settles that.
 func (c *Client) Transact(ctx context.Context, fn func(tx *Tx) error) error {
 	for runs := 1; ; runs++ {
 		tx := &Tx{ctx: ctx, client: c, seen: map[string]reading{}}
@@ -47,6 +47,10 @@ func (c *Client) Transact(ctx context.Context, fn func(tx *Tx) error) error {
 			return err
 		}
 		_, commitErr := c.Txn(ctx, tx.commit)
+		if e, ok := errors.AsType[*Error](commitErr); ok && e.Outcome == kv.OutcomeUnknown && e.IdempotencyKey != "" {
+			tx.commit.IdempotencyKey = e.IdempotencyKey
+			e.Commit = &tx.commit
+		}
 		if !IsConditionFailed(commitErr) {
 			if err == nil {
 				err = commitErr

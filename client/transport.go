@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"net/url"
 	"strconv"
 	"strings"
@@ -31,14 +30,17 @@ type transport struct {
 	tokens    *tokens
 	tlsConfig func() *tls.Config
 	bodyMax   int64
+
+	dialer      *dialer
+	reconnected atomic.Pointer[time.Time] // when a failure last closed the idle connections
 }
 
 func newTransport(cfg Config) *transport {
 	t := &transport{rt: cfg.Transport, userAgent: cfg.UserAgent, tokens: newTokens(&cfg), tlsConfig: cfg.TLSSource, bodyMax: cfg.ResponseBytesMax}
+	t.dialer = newDialer(cfg.DialTimeout)
 	if t.rt == nil {
-		dialer := &net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
 		t.own = &http.Transport{
-			DialContext:            dialer.DialContext,
+			DialContext:            t.dial,
 			TLSClientConfig:        cfg.TLS,
 			TLSHandshakeTimeout:    5 * time.Second,
 			MaxIdleConnsPerHost:    cfg.IdleConnsPerEndpoint,
@@ -68,8 +70,8 @@ func (t *transport) roundTrip(ctx context.Context, ep *endpoint, req *request, a
 	defer cancel()
 	// net/http repeats a request by itself if a reused connection breaks. It then returns the result
 	// of the repetition, such as a refusal or a failure to connect, although the request was sent before.
-	var connections atomic.Int32
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connections.Add(1) }})
+	var use connUse
+	ctx = t.trace(ctx, &use)
 	rt := t.rt
 	if ep.own != nil {
 		rt = ep.own
@@ -78,12 +80,18 @@ func (t *transport) roundTrip(ctx context.Context, ep *endpoint, req *request, a
 	if at.explain {
 		r.Header["Quorate-Explain"] = []string{"true"}
 	}
+	if at.waited > 0 {
+		r.Header["Quorate-Waited"] = []string{formatTimeout(at.waited)}
+	}
 	answer, err := rt.RoundTrip(r)
 	if err != nil {
-		if t.own != nil && ctx.Err() != nil && !neverSent(err) && connections.Load() == 0 {
+		if !errors.Is(ctx.Err(), context.Canceled) {
+			t.reconnect(ep, &use, ctx.Err() != nil)
+		}
+		if t.own != nil && ctx.Err() != nil && !neverSent(err) && use.count.Load() == 0 {
 			err = &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()} // net/http gave up waiting for it
 		}
-		return response{}, &transportError{err: plain(err), unsent: neverSent(err) && connections.Load() == 0}
+		return response{}, &transportError{err: plain(err), unsent: neverSent(err) && use.count.Load() == 0}
 	}
 	defer answer.Body.Close()
 	resp := responseFrom(answer)
@@ -91,12 +99,15 @@ func (t *transport) roundTrip(ctx context.Context, ep *endpoint, req *request, a
 		resp.timing = strings.Join(answer.Header["Server-Timing"], ",")
 	}
 	// Without an idempotency key, net/http repeats only a write of which it has sent nothing.
-	resp.resent = req.idempotencyKey != "" && connections.Load() > 1
+	resp.resent = req.idempotencyKey != "" && use.count.Load() > 1
 	if resp.body, err = readBody(answer, t.bodyMax); err != nil {
 		if errors.Is(err, errBodyTooLarge) {
 			return response{}, &transportError{err: err, tooLarge: true}
 		}
 		return response{}, &transportError{err: fmt.Errorf("the answer broke off: %w", plain(err))}
+	}
+	if req.pinned == nil && resp.status >= http.StatusBadGateway && resp.status <= http.StatusGatewayTimeout {
+		t.reconnect(ep, &use, false)
 	}
 	return resp, nil
 }

@@ -171,38 +171,6 @@ func (c *Client) txn(ctx context.Context, req request, t *Txn) (TxnResult, error
 	return out, nil
 }
 
-// Batch applies independent operations, each atomic, and returns their results in order. The
-// error is that of the whole request; if it is nil, single operations may still have failed. For all
-// or nothing, call Txn with the operations as Then.
-func (c *Client) Batch(ctx context.Context, ops []Op) ([]OpResult, error) {
-	encoded, err := wireOps(ops)
-	if err != nil {
-		return nil, err
-	}
-	in := struct {
-		Ops []wireOp `json:"ops"`
-	}{encoded}
-	req, err := post("/v1/batch", false, in)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := c.do(ctx, &req)
-	if err != nil {
-		return nil, err
-	}
-	var body struct {
-		Results []wireOpResult `json:"results"`
-	}
-	if err := decodeBody(&resp, &body); err != nil {
-		return nil, c.undecodable(&req, &resp, err)
-	}
-	out, err := results(body.Results, ops)
-	if err != nil {
-		return nil, c.undecodable(&req, &resp, err)
-	}
-	return out, nil
-}
-
 func (t *Txn) firstKey() (string, bool) {
 	switch {
 	case len(t.If) > 0:

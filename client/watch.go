@@ -12,9 +12,12 @@ import (
 	"github.com/quorate-db/quorate/kv"
 )
 
-// watchSilence is after what time without a line a watch goes to another node. Nodes send a mark
-// every 5 s.
-const watchSilence = 15 * time.Second
+// After watchSilence without a byte, a watch goes to another node. Nodes send a mark every 5 to 6 s, but may
+// need stateSilence for a page of the state.
+const (
+	watchSilence = 7 * time.Second
+	stateSilence = 15 * time.Second
+)
 
 // watchPatience is how long a watch that is not current stays quiet between two marks that say so, and
 // between two attempts to find a node that is.
@@ -126,9 +129,22 @@ type watchStream struct {
 	ctx     context.Context // ends with the stream
 	cancel  context.CancelFunc
 	silence *time.Timer // calls cancel
+	inState bool        // between EventSnapshot and EventSynced
+	use     connUse
 	body    io.ReadCloser
 	lines   *json.Decoder
 	cluster string
+}
+
+// Read reads the body. Silence counts only in here, because the caller and the link may be slow.
+func (w *watchStream) Read(p []byte) (int, error) {
+	limit := watchSilence
+	if w.inState {
+		limit = stateSilence
+	}
+	w.silence.Reset(limit)
+	defer w.silence.Stop()
+	return w.body.Read(p)
 }
 
 func (w *watchStream) close() {
@@ -163,7 +179,8 @@ func (s *watching) once(ctx context.Context) {
 		if e.Waiting == "" || time.Since(tried) < watchPatience {
 			continue
 		}
-		if ep := s.c.endpoints.pick(time.Now(), stream.ep); ep != stream.ep {
+		s.c.transport.reconnect(stream.ep, &stream.use, false)
+		if ep := s.c.endpoints.pick(time.Now(), stream.ep); ep != stream.ep || s.c.transport.dialer.several(ep.host) {
 			if other := s.open(ctx, ep); other != nil {
 				stream.close()
 				stream = other
@@ -188,8 +205,12 @@ func (s *watching) open(ctx context.Context, ep *endpoint) *watchStream {
 		return nil
 	}
 	w := &watchStream{ep: ep, req: &req}
-	w.ctx, w.cancel = context.WithCancel(ctx)
-	w.silence = time.AfterFunc(s.c.cfg.Timeout, w.cancel)
+	w.ctx, w.cancel = context.WithCancel(s.c.transport.trace(ctx, &w.use))
+	w.silence = time.AfterFunc(s.c.cfg.Timeout, func() {
+		ep.failed(time.Now(), watchSilence)
+		s.c.transport.reconnect(ep, &w.use, true)
+		w.cancel()
+	})
 	s.avoid = ep
 	r := s.c.transport.build(w.ctx, ep, &req, s.c.cfg.Timeout)
 	if s.watch.Since != 0 && s.watch.Cluster != "" {
@@ -212,20 +233,20 @@ func (s *watching) open(ctx context.Context, ep *endpoint) *watchStream {
 		s.err.RetryAfter, s.err.Endpoint, s.err.Attempts = resp.retryAfter, ep.host, 1
 		s.err.Retryable = s.c.misaddressed(&req, ep, s.err) || s.err.Retryable
 		w.close()
+		s.c.transport.reconnect(ep, &w.use, false)
 		return nil
 	}
 	ep.works()
 	s.before = s.part
-	w.lines, w.cluster = json.NewDecoder(answer.Body), answer.Header.Get(headerCluster)
+	w.lines, w.cluster = json.NewDecoder(w), answer.Header.Get(headerCluster)
 	return w
 }
 
 // next returns the next event of a stream. If there is none, it sets err.
 func (s *watching) next(w *watchStream) (WatchEvent, bool) {
 	var line wireEvent
-	w.silence.Reset(watchSilence)
 	err := w.lines.Decode(&line)
-	w.silence.Stop() // the caller may be slow
+	w.inState = line.Type == EventSnapshot || line.Initial
 	if s.avoid = w.ep; err != nil {
 		s.fail(w.ctx, w.ep, err)
 		return WatchEvent{}, false
@@ -234,6 +255,10 @@ func (s *watching) next(w *watchStream) (WatchEvent, bool) {
 		s.err = line.Error.toError(http.StatusOK, true)
 		s.err.Version, s.err.Endpoint, s.err.Attempts = kv.Version(line.Error.Version), w.ep.host, 1
 		s.err.Retryable = s.c.misaddressed(w.req, w.ep, s.err) || s.err.Retryable
+		return WatchEvent{}, false
+	}
+	if w.req.bearer != "" && s.c.transport.tokens.current() == "" {
+		s.err = &Error{Code: kv.CodeUnauthenticated, Retryable: true, Detail: "the client no longer has a token", Endpoint: w.ep.host}
 		return WatchEvent{}, false
 	}
 	if w.cluster != "" || line.Type == EventSnapshot {
