@@ -95,7 +95,7 @@ func TestTranscripts(t *testing.T) {
 			}
 			var out strings.Builder
 			for line := range strings.Lines(d.Input) {
-				out.WriteString(requestID.ReplaceAllLiteralString(hide.Replace(transcript(put.Replace(line), stdin, env)), "request $ID"))
+				out.WriteString(randomID.ReplaceAllString(hide.Replace(transcript(put.Replace(line), stdin, env)), "$1 $$ID"))
 			}
 			return out.String()
 		})
@@ -264,5 +264,5 @@ func TestPastFlag(t *testing.T) {
 	}
 }
 
-// requestID matches the id of a request, which differs in each run.
-var requestID = regexp.MustCompile(`request [0-9a-f]{16}`)
+// randomID matches the id of a request and its idempotency key, which differ in each run.
+var randomID = regexp.MustCompile(`(request|idempotency-key) [0-9a-f]{16,32}`)

@@ -74,7 +74,7 @@ func (f *clientFlags) clientConfig() (client.Config, error) {
 	}
 	return client.Config{
 		Endpoints: f.endpoints, EndpointsOnly: true, Timeout: f.timeout, UserAgent: "quorate-cli",
-		Token: token, TokenSource: f.tokenSource(), TLS: secure, TLSSource: f.tlsSource(secure),
+		Token: token, TokenSource: f.tokenSource(), TokenGrace: tokenGrace, TLS: secure, TLSSource: f.tlsSource(secure),
 	}, nil
 }
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -17,52 +16,6 @@ import (
 	"github.com/quorate-db/quorate/internal/textfile"
 	"github.com/quorate-db/quorate/kv"
 )
-
-func getCommand(env lookupEnv) *cobra.Command {
-	var f clientFlags
-	var r readFlags
-	var k keyFlag
-	cmd := &cobra.Command{
-		Use:   "get KEY",
-		Short: "Print the value of a key",
-		Long: `Print the value of a key. A file or pipe gets it byte for byte. On a terminal, control characters
-and direction marks are escaped. With -o json, print its metadata too.`,
-		Example: "  quorate get greeting\n  quorate get greeting -o json\n  quorate get --stale greeting",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			key, err := k.decode(args[0])
-			if err != nil {
-				return err
-			}
-			o, err := r.options()
-			if err != nil {
-				return err
-			}
-			return f.withClient(func(c *client.Client) error {
-				item, err := c.Get(cmd.Context(), key, o)
-				if err != nil {
-					return err
-				}
-				return printValue(cmd.OutOrStdout(), f.output, item)
-			})
-		},
-	}
-	f.addTo(cmd, env, formatPlain)
-	r.addTo(cmd)
-	k.addTo(cmd)
-	return cmd
-}
-
-func printValue(w io.Writer, f format, item client.Item) error {
-	if f == formatJSON {
-		return printJSON(w, itemJSON(&item))
-	}
-	_, err := forTerminal(w).Write(item.Value)
-	if err == nil && terminal(w) && !bytes.HasSuffix(item.Value, []byte("\n")) {
-		_, err = fmt.Fprintln(w) // otherwise the shell's prompt hides the end
-	}
-	return err
-}
 
 // itemJSON returns an item in the JSON form of the HTTP API.
 func itemJSON(item *client.Item) map[string]any {

@@ -24,6 +24,7 @@ const devDelayMax = 400 * time.Millisecond
 func devCommand(env lookupEnv) *cobra.Command {
 	var o devcluster.Options
 	var settings settingFlag
+	var origins []string
 	cmd := &cobra.Command{
 		Use: "dev", SuggestFor: []string{"start", "run", "demo"},
 		Short: "Run a whole cluster on this machine",
@@ -60,12 +61,32 @@ need tokens: the root token is printed once and stored in the data directory.`,
 			if err := completeDevOptions(&o); err != nil {
 				return err
 			}
+			if err := server.CheckOrigins(origins); err != nil {
+				return usageError{err}
+			}
 			o.ServeArgs = settings.args
+			for _, origin := range origins {
+				o.ServeArgs = append(o.ServeArgs, "--allow-origin="+origin)
+			}
 			stdout := spool.Start(cmd.OutOrStdout())
 			defer stdout.Close()
 			return devcluster.Run(cmd.Context(), o, stdout, spoolMessages(cmd))
 		},
 	}
+	f := cmd.Flags()
+	addDevFlags(cmd, &o)
+	f.StringSliceVar(&origins, "allow-origin", nil, "web origins whose pages may use keys, such as http://localhost:5173")
+	settings.addTo(f)
+	_ = settings.Set(devDeadGrace)
+	settings.given = nil
+	addSettingAliases(f)
+	cmd.AddCommand(devAddNodeCommand(env),
+		devNodeCommand("start", "Start a node that was killed", "runs", devcluster.StartNode),
+		devNodeCommand("kill", "Kill a node, as a crash would", "was killed", devcluster.KillNode))
+	return cmd
+}
+
+func addDevFlags(cmd *cobra.Command, o *devcluster.Options) {
 	f := cmd.Flags()
 	f.IntVar(&o.Nodes, "nodes", 5, "number of nodes, 1 to 50")
 	f.IntVar(&o.Port, "port", devcluster.DefaultPort, "HTTP port of the first node; the peer port of each node is 100 higher")
@@ -78,14 +99,6 @@ need tokens: the root token is printed once and stored in the data directory.`,
 	f.BoolVar(&o.Insecure, "insecure", false, "do not secure the traffic between the nodes")
 	f.BoolVar(&o.Auth, "auth", false, "require tokens from clients, and print the root token when it is created")
 	f.BoolVar(&o.TLS, "tls", false, "serve clients over HTTPS, with certificates signed by the cluster's authority")
-	settings.addTo(f)
-	_ = settings.Set(devDeadGrace)
-	settings.given = nil
-	addSettingAliases(f)
-	cmd.AddCommand(devAddNodeCommand(env),
-		devNodeCommand("start", "Start a node that was killed", "runs", devcluster.StartNode),
-		devNodeCommand("kill", "Kill a node, as a crash would", "was killed", devcluster.KillNode))
-	return cmd
 }
 
 // completeDevOptions checks the flags and fills in the defaults that depend on other flags.

@@ -56,6 +56,14 @@ func TestAddNodeWithoutDev(t *testing.T) {
 	}
 }
 
+func TestDevChecksOrigins(t *testing.T) {
+	var talk strings.Builder
+	code := run(t.Context(), []string{"dev", "--allow-origin", "*"}, streams{strings.NewReader(""), &talk, &talk}, os.LookupEnv)
+	if code != exitUsage || !strings.Contains(talk.String(), "without a path or wildcard") {
+		t.Errorf("exit %d: %s", code, talk.String())
+	}
+}
+
 // dev says which port is taken before it starts anything.
 func TestDevChecksItsPorts(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")

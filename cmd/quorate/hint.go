@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/spf13/cobra"
+
 	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -42,4 +44,13 @@ func hint(err error) string {
 		return "No node listens there. 'quorate dev' starts a cluster on this machine; --endpoint names another address."
 	}
 	return ""
+}
+
+// repeatHint returns how to repeat a write whose outcome is unknown, "" if the command cannot.
+func repeatHint(cmd *cobra.Command, err error) string {
+	e, ok := errors.AsType[*client.Error](err)
+	if !ok || e.Outcome != kv.OutcomeUnknown || e.IdempotencyKey == "" || cmd.Flags().Lookup("idempotency-key") == nil {
+		return ""
+	}
+	return "To apply it once, repeat the command within ten minutes with --idempotency-key " + shown(e.IdempotencyKey)
 }

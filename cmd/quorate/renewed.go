@@ -4,7 +4,11 @@ import (
 	"crypto/tls"
 	"os"
 	"sync"
+	"time"
 )
+
+// tokenGrace lets a token's file be replaced in several steps. After it, a missing token means a logout.
+const tokenGrace = 2 * time.Second
 
 // rereadable reports whether the files that are named can be read more than once. A pipe or a
 // terminal would block, or lose its input.

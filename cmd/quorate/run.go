@@ -70,6 +70,9 @@ func execute(ctx context.Context, root *cobra.Command, args []string, stderr io.
 	if next := hint(err); next != "" {
 		fmt.Fprintln(stderr, next)
 	}
+	if next := repeatHint(cmd, err); next != "" {
+		fmt.Fprintln(stderr, next)
+	}
 	code := exitCode(err)
 	if code == exitUsage {
 		fmt.Fprintf(stderr, "Run '%s --help' for usage.\n", cmd.CommandPath())

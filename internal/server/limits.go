@@ -37,7 +37,12 @@ func (c Clients) validate() error {
 			return fmt.Errorf("--allow-host %q: want a host name without scheme, port or wildcard", host)
 		}
 	}
-	for _, origin := range c.AllowOrigins {
+	return CheckOrigins(c.AllowOrigins)
+}
+
+// CheckOrigins returns an error unless all values of --allow-origin are web origins.
+func CheckOrigins(origins []string) error {
+	for _, origin := range origins {
 		if serializeOrigin(origin) == "" {
 			return fmt.Errorf("--allow-origin %q: want http(s)://host[:port] in ASCII, without a path or wildcard", origin)
 		}
