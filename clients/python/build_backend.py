@@ -17,7 +17,7 @@ from typing import Dict, Optional
 HERE = pathlib.Path(__file__).resolve().parent
 VERSION = re.findall(r'^__version__ = "(.+)"', (HERE / "quorate.py").read_text("utf-8"), re.MULTILINE)[0]
 NAME = f"quorate-{VERSION}"
-AIO = "quorate/aio.py", "quorate/aio.pyi"
+AIO = "quorate/aio.py", "quorate/aio.pyi", "quorate/_transport.py"
 METADATA = f"""Metadata-Version: 2.2
 Name: quorate
 Version: {VERSION}

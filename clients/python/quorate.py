@@ -16,6 +16,7 @@ import contextlib
 import datetime
 import functools
 import http.client
+import ipaddress
 import json
 import math
 import numbers
@@ -24,13 +25,14 @@ import queue
 import random
 import re
 import selectors
+import socket
 import ssl
 import threading
 import time
 import urllib.parse
 import uuid
 
-__version__ = "0.2.0"
+__version__ = "0.4.0"
 
 # Installed, this file is a package. In a checkout, Python finds quorate.aio in the directory of the same name.
 __path__ = globals().get("__path__") or [os.path.splitext(globals().get("__file__", ""))[0]]
@@ -43,9 +45,15 @@ Page = collections.namedtuple("Page", "items common_prefixes next")
 _Attempt = collections.namedtuple("_Attempt", "endpoint method target body headers timeout waits state")
 _Pause = collections.namedtuple("_Pause", "seconds")
 _Survey = collections.namedtuple("_Survey", "endpoints timeout")
+_Turn = collections.namedtuple("_Turn", "timeout")  # the reply is the time from which the timeout counts
 _Answer = collections.namedtuple("_Answer", "endpoint headers body")
 
 _FAR = 3.0  # seconds: the round trip to a node that has not answered
+_IDLE_MAX = 30  # seconds; a NAT may have forgotten an older connection
+_TOKEN_GRACE = 2  # seconds in which a token's file may be missing or empty, while it is replaced
+_ABANDON_TIMEOUT = 3  # seconds for the release of a lock whose acquisition has failed
+_WATCH_WAIT, _WATCH_LATE = 4, 3  # seconds that a node may wait for changes, and then take to answer
+_BINARY = "key", "value", "prefix", "start", "end", "delimiter"
 _QUERY = "/v1/query"
 _KEYSPACE = re.compile("/v1/keyspaces/[^/]*")
 _JSON = {"Content-Type": "application/json"}
@@ -57,10 +65,22 @@ class Item(collections.namedtuple("Item", "key value version content_type expire
     revision = property(lambda self: vars(self).get("_revision"))
     lease = property(lambda self: vars(self).get("_lease"))
 
+    def json(self):
+        """Returns the value, decoded as JSON."""
+        if self.value is None:
+            raise ValueError(f"{self.key!r} was read without its value")
+        return json.loads(self.value)
+
     def _in_keyspace(self, revision, lease):
         if revision:
             self._revision, self._lease = int(revision), lease and int(lease)
         return self
+
+
+class Changes(tuple):
+    """What a watch yields: (changes, version)."""
+
+    waiting = None  # why the watch is not current, if it is not
 
 
 class Error(Exception):
@@ -73,6 +93,7 @@ class Error(Exception):
     version = 0  # ConditionFailed: the key's current version; 0 if it does not exist
     failed_guard = None  # ConditionFailed of a transaction: the index of the false condition
     request_id = None  # as in the node's log and `quorate slow`; None if no answer came
+    idempotency_key = None  # of a write: pass it to the same call to apply the write once
 
 
 class NotFound(Error):
@@ -104,8 +125,8 @@ class OutcomeUnknown(Error):
 
 
 class _Calls:
-    """The calls of Client and aio.Client, without their I/O. Each is a generator that yields _Attempt, _Pause and
-    _Survey, and receives their results. Anything else that it yields is an item for the caller."""
+    """The calls of Client and aio.Client, without their I/O. Each is a generator that yields _Attempt, _Pause, _Survey
+    and _Turn, and receives their results. Anything else that it yields is an item for the caller."""
 
     cluster = None  # the id of the cluster that last answered a watch
 
@@ -130,7 +151,10 @@ class _Calls:
         self._tls, self._token, self._identity = tls, _Token(token, token_file), _Identity(self._endpoints)
         self._fence = _not_empty("fence", fence and fence.strip())
         self._timeout = 10 if timeout is None else _seconds(timeout)
-        self._retries = _RetryBudget()
+        if self._timeout <= 0:
+            raise ValueError("timeout: want a time above 0")
+        self._retries, self._names, self._waits = _RetryBudget(), _Names(self._endpoints, tls), _Waits()
+        self._commits = _Commits()
 
     def get(self, key, *, wait=None, **options):
         """Returns an Item, or raises NotFound. Options: consistency="stale", max_staleness, min_version, at.
@@ -140,12 +164,28 @@ class _Calls:
                     _time(h.get("Quorate-Expires")))
         return item._in_keyspace(h.get("Quorate-Revision"), h.get("Quorate-Lease"))
 
+    def find(self, key, **options):
+        """Returns an Item, or None if the key does not exist. The options are those of get."""
+        with contextlib.suppress(NotFound):
+            return (yield from _Calls.get(self, key, **options))
+
+    def get_json(self, key, default=None, **options):
+        """Returns a value decoded as JSON, or default if the key does not exist. The options are those of get."""
+        item = yield from _Calls.find(self, key, **options)
+        return item.json() if item else default
+
+    def put_json(self, key, value, *, content_type="application/json", **options):
+        """Writes a value encoded as JSON. The options and the result are those of put."""
+        return (yield from _Calls.put(self, key, _dumps(value), content_type=content_type, **options))
+
     def put(self, key, value, *, ttl=None, if_match=None, if_absent=False, wait=None, content_type=None,
             idempotency_key=None, keep_expiry=False, lease=None):
         """Writes a key, only at the version if_match or if it does not exist (if_absent). With if_absent, wait is
         how long to wait until the key is deleted or expires, at most 60 seconds. Returns its new version.
         With keep_expiry, a key that exists keeps its expiry, and ttl counts only for a new one.
         In a keyspace, lease is the id of a lease with which the key ends."""
+        if isinstance(if_absent, (str, bytes)):  # "false" would count as true
+            raise TypeError("if_absent: want True or False")
         headers = {"Content-Type": content_type, "If-Match": if_match, "If-None-Match": if_absent and "*"}
         target = _path(key, ttl=ttl, wait=wait, keep_expiry=keep_expiry or None, lease=lease)
         answer = yield from self._call("PUT", target, _bytes(value, "value"), headers, idempotency_key, wait)
@@ -156,28 +196,50 @@ class _Calls:
         answer = yield from self._call("DELETE", _path(key), None, {"If-Match": if_match}, idempotency_key)
         return answer.headers.get("Quorate-Deleted") == "1"
 
-    def delete_range(self, **query):
-        """Deletes by prefix, by start and end, or all=True. Returns the number. atomic=True: up to 1,000, or none."""
-        return (yield from self._json("DELETE", _target("/v1/kv", **query)))["deleted"]
+    def delete_range(self, *, idempotency_key=None, **query):
+        """Deletes by prefix, by start and end, or all=True. Returns the number. atomic=True: up to 1,000, or none.
+        For a range that is open on one side, leave out that bound."""
+        if not query.get("prefix") and not query.get("all"):
+            if "end" in query and not query["end"]:
+                raise ValueError(f"end is {query['end']!r}: pass a key, or leave it out to delete up to the last key")
+            if "start" in query and query["start"] is None:
+                raise ValueError("start is None: pass a key, or leave it out to delete from the first key on")
+        return (yield from self._json("DELETE", _target("/v1/kv", **query), key=idempotency_key))["deleted"]
 
     def add(self, key, delta=1, *, ttl=None, idempotency_key=None, keep_expiry=False):
         """Adds to a counter and returns its new value. A missing key counts as 0. keep_expiry is as for put."""
+        if delta is None:
+            raise TypeError("delta: want a whole number, not None")
         target = _path(key, op="add", delta=delta, ttl=ttl, keep_expiry=keep_expiry or None)
         return int((yield from self._json("POST", target, key=idempotency_key))["value"])
 
     def touch(self, key, ttl, *, if_match=None, idempotency_key=None):
         """Lets a key expire after ttl seconds, or never if that is 0. Its value and version stay."""
-        yield from self._call("POST", _path(key, op="touch", ttl=ttl), None, {"If-Match": if_match}, idempotency_key)
+        target = _path(key, op="touch", ttl=_seconds(ttl))
+        yield from self._call("POST", target, None, {"If-Match": if_match}, idempotency_key)
 
     def scan(self, *, limit=None, page=1000, **query):
         """Iterates over the Items with a prefix, or from start to before end. Also takes reverse, keys_only
         and the options of get. Pages are fetched as needed; together they are not one snapshot."""
-        left, body = float("inf") if limit is None else limit, {"next": None}
-        while "next" in body and left > 0:
-            target = _target("/v1/kv", **query, limit=min(page, left), cursor=body["next"])
-            body = yield from self._json("GET", target)
-            left -= len(body["items"])
-            yield from map(_item, body["items"])
+        if query.get("delimiter"):
+            raise TypeError("scan cannot return the common prefixes of a delimiter: use pages")
+        yield from self._list(limit, page, query, lambda found: found.items)
+
+    def pages(self, *, limit=None, page=1000, **query):
+        """Iterates over a range as scan does, but yields each Page. With a delimiter, keys that contain it after
+        the prefix are folded into common_prefixes. limit counts these too."""
+        yield from self._list(limit, page, query, lambda found: [found])
+
+    def _list(self, limit, page, query, select):
+        if limit is not None and limit < 0:
+            raise ValueError(f"limit is {limit}: want 0 or more, or None for all keys")
+        left, cursor = math.inf if limit is None else limit, None
+        while left > 0:
+            target = _target("/v1/kv", **query, limit=min(page, left), cursor=cursor)
+            found = _page((yield from self._json("GET", target)))
+            yield from select(found)
+            cursor = found.next
+            left = left - len(found.items) - len(found.common_prefixes) if cursor else 0
 
     def query(self, gets=(), ranges=(), **options):
         """Reads keys and ranges as one consistent state, with the options of get. A range is a dict such as
@@ -193,37 +255,44 @@ class _Calls:
     def watch(self, since=None, *, initial=False, cluster=None, **query):
         """Iterates without an end over the changes of a range, each once: (changes, version). A change is a dict with
         type ("put" or "delete"), key, value and version. Answers may be empty. To continue later, pass the latest
-        version as since, and Client.cluster as cluster. key and prefix may be lists.
+        version as since, and Client.cluster as cluster. key and prefix may be lists. While the watch is not current,
+        the attribute waiting of an answer has the reason.
 
         With initial, the first answer has a put for every key of the range. If the watch falls too far behind, a later
         answer has them again, after a delete for each key that is gone; so the changes always keep a copy right."""
         if initial and since is not None:
             raise ValueError("initial begins with the present state, so it does not go with since")
         keys = set()  # with initial: those that the caller has
+        serving = None  # the endpoint that has served the last request, and gets the next
         while True:
             if initial and since is None:
                 answer = yield from self._call("GET", _target("/v1/watch", initial=True, **query), state=True)
                 body = answer.body
                 gone = keys.difference(_decode(event)["key"] for event in body["events"])
             else:
-                wait, gone = 10 if since else 1, ()  # the first answer says from where on
+                wait, gone = _WATCH_WAIT if since else 1, ()  # the first answer says from where on
                 target = _target("/v1/watch", since=since, wait=wait, **query)
                 try:
                     answer = yield from self._call("GET", target, None, {"Quorate-Cluster": since and cluster},
-                                                   wait=wait)
+                                                   wait=wait, only=serving)
                 except Error as e:
+                    if serving and e.retryable:
+                        serving = None
+                        yield _changes([], since, str(e))
+                        yield _Pause(e.retry_after * random.uniform(1, 1.5) if e.code == "overloaded" else 0)
+                        continue
                     if not initial or e.code != "cursor_expired":
                         raise
                     since = None
                     continue
                 body = json.loads(answer.body)
-            since = int(body["version"])
+            since, serving = int(body["version"]), None if body.get("waiting") else answer.endpoint
             self.cluster = cluster = answer.headers.get("Quorate-Cluster") or cluster
             changes = [{"type": "delete", "key": key, "version": since, "initial": True} for key in sorted(gone)]
             changes += map(_decode, body["events"])
             for change in changes if initial else ():
                 (keys.discard if change["type"] == "delete" else keys.add)(change["key"])
-            yield changes, since
+            yield _changes(changes, since, body.get("waiting"))
             if body.get("waiting"):  # the node may be cut off
                 answer.endpoint.aside_until = time.monotonic() + 5
                 yield _Pause(0.25)
@@ -233,12 +302,15 @@ class _Calls:
         process dies, and can read value from the key. Raises ConditionFailed if another client holds the lock for
         longer than wait."""
         ttl, wait, began = _seconds(ttl), _seconds(wait), time.monotonic()
+        if ttl <= 0:
+            raise ValueError("ttl: want a time above 0")
         while True:
             sent, waited = _clocks(), time.monotonic() - began
             turn = min(wait - waited, 30) if wait > waited else None  # waited keeps the place in line
+            target, version = _path(key, ttl=ttl, wait=turn, waited=turn and waited), None
+            put = "PUT", target, _bytes(value, "value"), {"If-None-Match": "*"}, uuid.uuid4().hex
             try:
-                target = _path(key, ttl=ttl, wait=turn, waited=turn and waited)
-                answer = yield from self._call("PUT", target, _bytes(value, "value"), {"If-None-Match": "*"}, wait=turn)
+                answer = yield from self._call(*put, wait=turn)
                 version = int(answer.headers["Quorate-Version"])
                 if _elapsed(sent) > ttl / 3:  # the lock began at some time since; renew it to know when it ends
                     sent, target = _clocks(), _path(key, op="touch", ttl=ttl)
@@ -247,21 +319,40 @@ class _Calls:
             except ConditionFailed:
                 if time.monotonic() - began >= wait:
                     raise
+            except BaseException as e:  # also a cancellation or Ctrl-C
+                if version or not isinstance(e, Error) or e.outcome == "unknown":
+                    self._finish(self._abandon(key, *put))
+                raise
+
+    def _abandon(self, key, method, target, value, headers, idempotency_key):
+        """Releases a lock that a put may have taken. It repeats the put without its wait: the answer has the lock's
+        version, or is a refusal that also holds for a copy of the put that arrives later."""
+        with contextlib.suppress(Error):  # the lock is not ours, or it expires
+            headers = {**headers, "Quorate-Waited": "1m"}
+            answer = yield from self._call(method, target, value, headers, idempotency_key, timeout=_ABANDON_TIMEOUT)
+            headers = {"If-Match": answer.headers["Quorate-Version"]}
+            yield from self._call("DELETE", _path(key), None, headers, timeout=_ABANDON_TIMEOUT)
 
     def txn(self, then, *, if_=(), else_=(), idempotency_key=None):
         """Applies all operations of then if all conditions of if_ hold, otherwise those of else_.
         Returns a Transaction. Without else_, a false condition raises ConditionFailed."""
         if_, then, else_ = _listed(if_), _listed(then), _listed(else_)
-        body = yield from self._post("/v1/txn", {"if": if_, "then": then, "else": else_}, idempotency_key)
-        results = map(_decode, body["results"], then if body["succeeded"] else else_)
-        return Transaction(body["succeeded"], int(body.get("version", 0)), list(results))
+        body = yield from self._json("POST", "/v1/txn", _body({"if": if_, "then": then, "else": else_}), _JSON,
+                                     idempotency_key)
+        return _transaction(body, then if body["succeeded"] else else_)
 
     def batch(self, ops, *, idempotency_key=None):
         """Applies independent operations, written as for txn, and returns the result of each. The
-        result of a failed operation is an Error, which is not raised."""
-        ops = _listed(ops)
-        body = yield from self._post("/v1/batch", {"ops": ops}, idempotency_key)
-        return list(map(_decode, body["results"], ops))
+        result of an operation that has failed despite retries is an Error, which is not raised. To complete the batch,
+        pass all operations again with that error's idempotency_key."""
+        batch = _Batch(_listed(ops))
+        key = _not_empty("idempotency_key", idempotency_key) or uuid.uuid4().hex
+        try:
+            yield from self._call("POST", "/v1/batch", _body({"ops": batch.ops}), _JSON, key, batch=batch)
+        except Error:
+            if not batch.results:
+                raise
+        return batch.final(key)
 
     def keyspaces(self):
         """Returns the keyspaces, as dicts with the fields of the HTTP API."""
@@ -309,16 +400,14 @@ class _Calls:
                 lease.update(id=int(lease["id"]), ttl=_seconds(lease["ttl"]), expires=_time(lease["expires"]))
                 yield lease
 
-    def _post(self, target, parts, key):
-        body = json.dumps({name: list(map(_encode, part)) for name, part in parts.items() if part})
-        return (yield from self._json("POST", target, body.encode(), _JSON, key))
-
     def _json(self, *request, **options):
         return json.loads((yield from self._call(*request, **options)).body)
 
-    def _call(self, method, target, body=None, headers=None, key=None, wait=None, timeout=math.inf, state=False):
-        """Sends a request, again if necessary, until it succeeds or has a final error. wait is not counted.
-        With state, the answer is a watch's stream, which is read to the end of the state."""
+    def _call(self, method, target, body=None, headers=None, key=None, wait=None, timeout=math.inf, state=False,
+              batch=None, only=None):
+        """Sends a request, again if necessary, until it succeeds or has a final error. All attempts share wait, which
+        adds to the timeout. With state, the answer is a watch's stream, which is read to the end of the state.
+        With only, that endpoint has little time to answer, and its failure is final."""
         headers, writes = {"User-Agent": "quorate-python", **(headers or {})}, _writes(method, target)
         if _not_empty("if_match", headers.get("If-Match")):
             headers["If-Match"] = f'"{headers["If-Match"]}"'
@@ -328,30 +417,52 @@ class _Calls:
         endpoint, pause, unknown, attempts = None, 0.025, False, 0
         renews = timeout != math.inf  # only locks and leases set a timeout of their own
         timeout, wait = min(timeout, self._timeout), _seconds(wait or 0)
-        deadline = time.monotonic() + timeout
+        start = time.monotonic() if wait or renews or state else (yield _Turn(timeout))
+        deadline, closes = start + timeout, self._waits.closes
+        yield from self._names.refresh(timeout / 4)
         yield from self._identity.check(timeout / 4)
         while True:
             began, attempts = time.monotonic(), attempts + 1
-            endpoint = _nearest(self._endpoints, endpoint, began)
+            endpoint = only or _nearest(self._endpoints, endpoint, began)
             left = min(deadline - began, timeout * 0.4, 60)  # a node that has vanished must not use up the whole time
+            left, rest = min(left, _WATCH_LATE) if only else left, wait  # rest is what remains of the wait
+            if wait and attempts > 1:
+                rest = max(wait - (began - start), 0)
+                if writes:  # the idempotency key is bound to the target
+                    headers["Quorate-Waited"] = _text("waited", began - start)
+                else:
+                    least = min(wait, left / 2) if target.startswith("/v1/watch") else 0  # it needs time to begin
+                    target = re.sub("(?<=[?&]wait=)[^&]*", _text("wait", max(rest, least, 0.001)), target)
             headers["Quorate-Timeout"] = f"{max(int((left - min(left / 10, 0.2)) * 1000), 1)}ms"
             if not unknown:  # another token or cluster would not know the idempotency key, and write a second time
                 headers["Authorization"], headers["Quorate-Expect-Cluster"] = self._token.header(), self._identity.id
+            answer = None
             try:
+                if wait and closes != self._waits.closes:
+                    raise _closed()
                 answer = yield _Attempt(endpoint, method, target, body, {n: v for n, v in headers.items() if v},
-                                        max(left, 0.001) + wait, wait > 0, _State() if state else None)
+                                        max(left, 0.001) + rest, wait and self._waits, _State() if state else None)
                 self._identity.note(endpoint, answer.headers.get("Quorate-Cluster"))
+                if batch:
+                    batch.merge(answer.body)
                 self._retries.succeeded(attempts > 1)
                 return answer
             except Error as e:
-                error, now, again = e, time.monotonic(), e.retryable
-            if not again:  # such as NotFound
+                error, now, again = e, time.monotonic(), e.retryable and not only
+            if not error.retryable:  # such as NotFound
                 self._retries.succeeded(attempts > 1)
-            deadline += min(now - began, wait)
+            if batch and not answer and error.outcome == "unknown":
+                batch.lost = True
             if not error.status or error.code in ("draining", "unavailable", "timeout", "outcome_unknown"):
-                endpoint.aside_until = now + min(max((now - began - wait) * 8, 2), 10)  # longer if it cost more time
+                endpoint.aside_until = now + min(max((now - began - rest) * 8, 2), 10)  # longer if it cost more time
+                self._names.refresh_after(1)
             unknown = unknown or error.outcome == "unknown"
             overloaded, unsent = error.code == "overloaded", not error.status and error.code == "unavailable"
+            if not unsent:  # a wrong address should not take the whole wait to show
+                deadline = start + wait + timeout
+            if not error.status and not unsent:  # a NAT that has forgotten one connection has forgotten all
+                for each in self._endpoints:
+                    each.distrust_idle(began)
             tried_all = len(self._endpoints) <= (1 if renews else attempts)  # a renewal keeps trying the others
             least = error.retry_after if overloaded or tried_all else 0
             free = renews or unsent or not error.retryable or attempts == 1 and not overloaded
@@ -370,35 +481,209 @@ class _Calls:
                     if free or self._retries.take():
                         break
             if not again:
-                if unknown and error.outcome != "unknown" and not isinstance(error, Conflict):
-                    doubt = _unanswered(writes, f"an earlier attempt may have been applied; the last: {error}")
-                    doubt.request_id = error.request_id
-                    raise doubt from error
+                if unknown and not isinstance(error, Conflict):
+                    error = _in_doubt(error)
+                error.idempotency_key = headers.get("Idempotency-Key")
                 raise error
+
+
+class _Batch:
+    """The results of a batch over all its attempts."""
+
+    def __init__(self, ops: list) -> None:
+        self.ops, self.results = ops, []
+        self.lost = False  # an attempt without results may have been applied
+
+    @staticmethod
+    def unsettled(result: object) -> bool:
+        """Reports whether another attempt may have another result."""
+        return isinstance(result, Error) and (result.retryable or not isinstance(result, (Conflict, NotFound)))
+
+    def merge(self, body: bytes) -> None:
+        """Records the results of an attempt. Raises an Error if another attempt may improve them."""
+        latest, again = list(map(_decode, json.loads(body)["results"], self.ops)), None
+        for i, before in enumerate(self.results or latest):
+            if not self.unsettled(before):
+                latest[i] = before
+            elif self.unsettled(latest[i]):
+                if latest[i].retryable:
+                    again = latest[i]
+                if before.outcome == "unknown":
+                    latest[i] = _in_doubt(latest[i])
+        self.results = latest
+        if again:
+            raise _error(again.code, True, "a part of the batch has failed", "unknown", again.status)
+
+    def final(self, key: str) -> list:
+        results = [_in_doubt(result) if self.lost and self.unsettled(result) else result for result in self.results]
+        for result in results:
+            if isinstance(result, Error):
+                result.idempotency_key = key
+        return results
+
+
+# A request that applies the decision of transact. round counts the refused ones before it.
+_Commit = collections.namedtuple("_Commit", "round body sent")
+
+
+class _Commits:
+    """The commits that callers of transact may repeat, by idempotency key. It has no lock, which a fork could leave
+    held: a race between threads forgets a commit a little sooner or later."""
+
+    AGE_MAX = 540  # seconds; the cluster remembers a key for a little longer
+    COUNT_MAX, BYTES_MAX = 10_000, 32 << 20
+
+    def __init__(self) -> None:
+        self.commits, self.bytes = collections.OrderedDict(), 0
+
+    def get(self, key: str) -> "_Commit | None":
+        commit = self.commits.get(key)
+        return commit if commit and _elapsed(commit.sent) < self.AGE_MAX else None
+
+    def add(self, key: str, commit: _Commit) -> None:
+        replaced = self.commits.pop(key, None)
+        self.bytes += len(commit.body) - (len(replaced.body) if replaced else 0)
+        with contextlib.suppress(KeyError):  # none is left
+            while len(self.commits) >= self.COUNT_MAX or self.bytes > self.BYTES_MAX:
+                dropped = len(self.commits.popitem(last=False)[1].body)
+                self.bytes -= dropped
+        self.commits[key] = commit
+
+
+class _Transact:
+    """One call of transact, without its I/O and without the calls of the caller's function."""
+
+    RANDOM = "quorate-transact-"  # begins the keys that the client chooses
+    in_doubt = _Commits()  # with such keys. They are unique, so any client of the process may repeat them.
+
+    def __init__(self, client: _Calls, key: "str | None") -> None:
+        self.client, self.given = client, _not_empty("idempotency_key", key)
+        self.key = key or self.RANDOM + uuid.uuid4().hex
+        self.commits = self.in_doubt if self.key.startswith(self.RANDOM) else client._commits
+        self.deadline, self.round = time.monotonic() + client._timeout, 0
+        self.read = {}  # the Item or None of each key
+        self.unread = {}  # the Error of each key whose read has failed; None if it has not ended
+        self.refusal = None  # describes why the last commit was refused
+
+    def resume(self):
+        """Repeats the commit of an earlier call with the same key. Returns its result, or None to decide anew."""
+        commit = self.commits.get(self.key)
+        if not commit:
+            if self.given and self.commits is self.in_doubt:
+                raise self.unknown("this process does not remember the transaction")
+            return None
+        try:
+            return (yield from self.send(commit))
+        except ConditionFailed:
+            return None
+        except (Conflict, OutcomeUnknown):
+            raise
+        except Error as e:
+            raise self.unknown(f"it could not be repeated ({e})") from e
+
+    def get(self, key):
+        key, read, unread = _bytes(key), self.read, self.unread
+        if key not in read:  # a key that is read again is the same
+            unread[key] = None
+            try:
+                read.setdefault(key, (yield from _Calls.find(self.client, key)))
+            except Error as e:
+                unread[key] = e
+                raise
+            unread.pop(key, None)
+        return read[key]
+
+    def facts(self) -> list:
+        return [_unchanged(key, item) for key, item in self.read.items()]
+
+    def stands(self, error: Exception):
+        """Reports whether an exception of the function is final. It may be due to reads of different moments."""
+        if isinstance(error, ConditionFailed):  # of a write that the function has made itself
+            yield from self.retry(error, own=True)
+            return False
+        if len(self.read) > 1 and not self.unread:
+            try:
+                yield from _Calls.txn(self.client, (), if_=self.facts())
+            except ConditionFailed as e:
+                yield from self.retry(e, own=False)
+                return False
+            except OutcomeUnknown as e:
+                raise _unanswered(False, f"the reads could not be confirmed: {e}") from error
+        return True
+
+    def commit(self, then: list):
+        """Applies the operations. Returns a Transaction, or None to decide anew."""
+        for error in filter(None, self.unread.values()):
+            raise error
+        if self.unread:  # the function has decided without these; next time it gets them at once
+            if time.monotonic() >= self.deadline:
+                raise _unanswered(False, "the function of transact did not wait for its reads")
+            for key in list(self.unread):
+                yield from self.get(key)
+            return None
+        facts = self.facts()
+        if not facts and not then:
+            return Transaction(True, 0, [])
+        try:
+            return (yield from self.send(_Commit(self.round, _body({"if": facts, "then": then}), _clocks())))
+        except ConditionFailed as e:
+            yield from self.retry(e, own=(e.failed_guard or 0) >= len(facts))
+
+    def retry(self, error: ConditionFailed, own: bool):
+        """Prepares another run, or raises the error. A condition of the function's own is final when it has failed
+        twice in the same way: the first time, it may rest on an outdated read."""
+        refusal = error.failed_guard, error.version, self.read
+        if own and refusal == self.refusal or time.monotonic() >= self.deadline:
+            raise error
+        self.read, self.unread, self.refusal = {}, {}, refusal
+        yield _Pause(random.uniform(0, 0.1))
+
+    def send(self, commit: _Commit):
+        self.round = commit.round + 1
+        if self.given:
+            self.commits.add(self.key, commit)
+        try:
+            body = yield from self.client._json("POST", "/v1/txn", commit.body, _JSON, f"{self.key}.{commit.round}")
+        except Error as e:
+            if e.code == "idempotency_mismatch":
+                raise self.unknown("another call has used its idempotency key") from e
+            if e.outcome == "unknown":
+                self.commits.add(self.key, commit)
+            e.idempotency_key = self.key if e.outcome == "unknown" else self.given
+            raise
+        return _transaction(body, json.loads(commit.body).get("then", ()))
+
+    def unknown(self, why: str) -> Error:
+        error = _unanswered(True, f"an earlier call may have been applied, and {why}: read the keys")
+        error.idempotency_key = self.key
+        return error
 
 
 def _drive(steps, stop=None):
     """Performs the I/O of a call, yields its items and returns its result. The event stop ends it in a pause."""
     resume, reply = steps.send, None
-    while True:
-        try:
-            step = resume(reply)
-        except StopIteration as end:
-            return end.value
-        resume, reply = steps.send, None
-        if isinstance(step, _Attempt):
+    with contextlib.closing(steps):
+        while True:
             try:
-                reply = step.endpoint.send(step)
-            except Error as e:
-                resume, reply = steps.throw, e
-        elif isinstance(step, _Survey):
-            reply = _survey(*step)
-        elif not isinstance(step, _Pause):
-            yield step
-        elif not stop:
-            time.sleep(step.seconds)
-        elif stop.wait(step.seconds):
-            return steps.close()
+                step = resume(reply)
+            except StopIteration as end:
+                return end.value
+            resume, reply = steps.send, None
+            if isinstance(step, _Attempt):
+                try:
+                    reply = step.endpoint.send(step)
+                except Error as e:
+                    resume, reply = steps.throw, e
+            elif isinstance(step, _Turn):  # the number of threads bounds that of connections
+                reply = time.monotonic()
+            elif isinstance(step, _Survey):
+                reply = _survey(*step)
+            elif not isinstance(step, _Pause):
+                yield step
+            elif not stop:
+                time.sleep(step.seconds)
+            elif stop.wait(step.seconds):
+                return None
 
 
 def _run(steps, stop=None):
@@ -414,7 +699,7 @@ def _offers_calls(wrap):
     def decorate(cls):
         for name, call in vars(_Calls).items():
             if callable(call) and not name.startswith("_"):
-                method = functools.wraps(call)(wrap(call, name in ("scan", "watch", "leases")))
+                method = functools.wraps(call)(wrap(call, name in ("scan", "pages", "watch", "leases")))
                 method.__module__, method.__qualname__ = cls.__module__, f"{cls.__name__}.{name}"
                 setattr(cls, name, method)
         return cls
@@ -442,40 +727,37 @@ class Client(_Calls):
         self.close()
 
     def close(self):
-        """Closes the idle connections."""
+        """Closes the idle connections, and ends the calls of other threads that wait, as for a lock."""
+        self._waits.end()
         for endpoint in self._endpoints:
-            with contextlib.suppress(IndexError):  # none is left
-                while True:
-                    endpoint.idle.pop()[0].close()
+            endpoint.close_idle()
 
-    def transact(self, decide):
+    def transact(self, decide, *, idempotency_key=None):
         """Calls decide(get), which reads keys and returns operations as for txn, and applies these if nothing
-        that was read has changed. Otherwise it calls decide again. get returns an Item, or None."""
-        deadline = time.monotonic() + self._timeout
-        while time.monotonic() < deadline:
-            with contextlib.suppress(ConditionFailed):
-                return self._attempt(decide)
-            time.sleep(random.uniform(0, 0.1))
-        return self._attempt(decide)
+        that was read has changed. Otherwise it calls decide again. get returns an Item, or None. If a read fails,
+        nothing is written. After OutcomeUnknown, call it again with the error's idempotency_key."""
+        call = _Transact(self, idempotency_key)
+        done = _run(call.resume())
+        while not done:
+            try:
+                # A generator reads only when it is listed, and its reads are conditions too.
+                then = _listed(decide(lambda key: _run(call.get(key))))
+            except Exception as e:
+                if _run(call.stands(e)):
+                    raise
+            else:
+                done = _run(call.commit(then))
+        return done
 
-    def _attempt(self, decide):
-        facts = []
+    def _finish(self, steps):
+        """Runs a call in a thread, for which the interpreter waits at its exit."""
+        def finish():
+            _run(steps)
+            for endpoint in self._endpoints:  # the client may be closed by now
+                endpoint.close_idle()
 
-        @functools.lru_cache(None)  # a key that is read again is the same
-        def get(key):
-            item = None
-            with contextlib.suppress(NotFound):
-                item = self.get(key)
-            facts.append(_unchanged(key, item))
-            return item
-
-        try:
-            then = _listed(decide(get))  # a generator reads only now, and its reads are conditions too
-        except Exception:
-            if len(facts) > 1:  # of different moments, perhaps
-                self.txn((), if_=facts)
-            raise
-        return self.txn(then, if_=facts)
+        with contextlib.suppress(RuntimeError):  # no thread can start
+            threading.Thread(target=finish, name="quorate-release", daemon=False).start()
 
     def _new_lock(self, *args):
         return Lock(self, *args)
@@ -494,6 +776,14 @@ class _LockCalls:
         outer = client._fence.decode() if isinstance(client._fence, bytes) else client._fence
         self.fence = self._fence = f"{outer}, {own}" if outer else own
         self._client, self._ttl, self._renewed, self._released = client, ttl, renewed, event()
+        self._entered = threading.Lock()
+
+    def _enter(self):
+        if not self.held:
+            raise _error("fence_lost", False, f"the lock {self.key!r} was released or lost: call lock() for each block")
+        if not self._entered.acquire(blocking=False):
+            raise RuntimeError(f"another block uses the lock {self.key!r}: call lock() for each block")
+        return self
 
     @property
     def held(self):
@@ -560,6 +850,9 @@ class Lock(_LockCalls, Client):
         """Releases the lock."""
         self.release()
 
+    def __enter__(self):
+        return self._enter()
+
     def __exit__(self, kind, *exception):
         with contextlib.suppress(*[FenceLost] if kind else []):  # do not hide the block's own exception
             self.release()
@@ -571,6 +864,14 @@ class _LeaseCalls:
     def _hold(self, client, keyspace, lease, event):
         self.id, self.lost, self.error = lease, event(), None
         self._client, self._keyspace, self._closed = client, keyspace, event()
+        self._entered = threading.Lock()
+
+    def _enter(self):
+        if self.error:
+            raise self.error
+        if self._closed.is_set() or not self._entered.acquire(blocking=False):
+            raise RuntimeError(f"the lease {self.id} is closed, or another block uses it: call lease() for each block")
+        return self
 
     def _keep(self, ttl, renewed):
         """Renews until the cluster refuses. It spares a lease during an outage, so the TTL alone ends nothing."""
@@ -611,7 +912,7 @@ class Lease(_LeaseCalls):
         self._keeper.start()
 
     def __enter__(self):
-        return self
+        return self._enter()
 
     def __exit__(self, *exception):
         self.close()
@@ -651,6 +952,7 @@ class _Token:
     def __init__(self, token: "str | None", path: "str | None") -> None:
         self.path, self.read_at = path, time.monotonic()
         self.value = self.read() if path else _bearer(token)
+        self.found = _clocks()  # when the file last had a token
 
     def read(self) -> "str | None":
         with open(self.path, encoding="utf-8-sig", errors="replace") as file:
@@ -659,10 +961,78 @@ class _Token:
     def header(self, age: float = 1) -> "str | None":
         """Returns the header Authorization. It reads the file if the last read is older than age."""
         if self.path and time.monotonic() - self.read_at >= age:
-            with contextlib.suppress(OSError, ValueError):  # the file is being replaced
-                self.value = self.read() or self.value
+            value = None
+            with contextlib.suppress(OSError, ValueError):
+                value = self.read()
+            if value:
+                self.value, self.found = value, _clocks()
+            elif _elapsed(self.found) >= _TOKEN_GRACE:
+                self.value = None
             self.read_at = time.monotonic()
         return self.value
+
+
+class _Waits:
+    """The connections on which the calls of a blocking client wait, so that close can end these calls."""
+
+    def __init__(self) -> None:
+        self.closes, self.sockets = 0, {}  # the process of each socket
+
+    def end(self) -> None:
+        self.closes += 1
+        for sock, pid in self.sockets.copy().items():
+            if pid == os.getpid():
+                with contextlib.suppress(OSError):  # the call has just ended
+                    socket.socket.shutdown(sock, socket.SHUT_RDWR)  # below TLS, which the other thread is using
+
+
+class _Names:
+    """Keeps an endpoint for each address of a name that has several. Other names are resolved for each connection."""
+
+    def __init__(self, endpoints: "list[_Endpoint]", tls: ssl.SSLContext) -> None:
+        self.endpoints, self.tls = endpoints, tls
+        self.current = {given: [given] for given in endpoints}
+        self.named = [given for given in endpoints if _is_name(given.host)]
+        self.thread, self.began, self.awaited = None, -math.inf, False
+
+    def refresh(self, timeout: float):
+        """Resolves the names if that is due. Only the first calls wait for the result."""
+        self.refresh_after(30)
+        while not self.awaited and self.busy() and time.monotonic() - self.began < timeout:
+            yield _Pause(0.002)
+        self.awaited = True
+
+    def busy(self) -> bool:
+        return bool(self.thread and self.thread.is_alive())
+
+    def refresh_after(self, age: float) -> None:
+        if self.named and time.monotonic() - self.began >= age and not self.busy():
+            self.began = time.monotonic()
+            self.thread = threading.Thread(target=self.resolve, name="quorate-names", daemon=True)
+            with contextlib.suppress(RuntimeError):  # no thread can start
+                self.thread.start()
+
+    def resolve(self) -> None:
+        for given in self.named:
+            try:
+                addresses = {info[4][0] for info in socket.getaddrinfo(given.host, given.port, 0, socket.SOCK_STREAM)}
+            except (OSError, UnicodeError):  # the known addresses may still work
+                continue
+            known = {endpoint.address: endpoint for endpoint in self.current[given]}
+            self.current[given] = [known.pop(address, None) or _Endpoint(given.url, self.tls, address)
+                                   for address in (addresses if len(addresses) > 1 else [None])]
+            self.endpoints[:] = [endpoint for group in self.current.values() for endpoint in group]
+            for gone in known.values():
+                gone.close_idle()
+
+
+def _is_name(host: str) -> bool:
+    """Reports whether a host may stand for several machines."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return host != "localhost"
+    return False
 
 
 class _Identity:
@@ -758,7 +1128,7 @@ class _State:
 
 class _Endpoint:
     """A node and the idle connections to it."""
-    def __init__(self, url, tls):
+    def __init__(self, url, tls, address=None):
         parts = urllib.parse.urlsplit(url if "://" in url else "http://" + url)
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.path.strip("/"):
             raise ValueError(f"endpoint {url!r}: want http(s)://host:port")
@@ -768,7 +1138,26 @@ class _Endpoint:
         self.origin = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
         self.age = 0.0  # seconds between the last measurement and the next
         secure, plain = functools.partial(http.client.HTTPSConnection, context=tls), http.client.HTTPConnection
-        self.new = functools.partial(secure if parts.scheme == "https" else plain, parts.hostname, parts.port)
+        self.kind = secure if parts.scheme == "https" else plain
+        self.host, self.port, self.address = parts.hostname, parts.port, address  # address: one of several of the host
+        self.distrusted = -math.inf  # when the idle connections were last given up
+
+    def new(self, timeout: float) -> http.client.HTTPConnection:
+        conn = self.kind(self.host, self.port, timeout=timeout)
+        if self.address:  # the header Host and the certificate keep the name
+            conn._create_connection = lambda to, *options: socket.create_connection((self.address, to[1]), *options)
+        return conn
+
+    def close_idle(self) -> None:
+        with contextlib.suppress(IndexError):  # none is left
+            while True:
+                self.idle.pop()[0].close()
+
+    def distrust_idle(self, began: float) -> None:
+        """Gives up the idle connections after an attempt without an answer, unless that was done since it began."""
+        if self.distrusted < began:
+            self.distrusted = time.monotonic()
+            self.close_idle()
 
     def measure_soon(self, now: float) -> None:
         """Measures the round trip in a thread if that is due. It takes no lock, which a fork could leave held."""
@@ -804,8 +1193,9 @@ class _Endpoint:
     def connect(self, timeout):
         with contextlib.suppress(IndexError):  # none is idle
             while True:
-                conn, pid = self.idle.pop()
-                if pid == os.getpid():  # after a fork, the parent and other children have the same socket
+                conn, pid, used = self.idle.pop()
+                # After a fork, the parent and other children have the same socket.
+                if pid == os.getpid() and _elapsed(used) < _IDLE_MAX:
                     with selectors.DefaultSelector() as s:
                         s.register(conn.sock, selectors.EVENT_READ)
                         if not s.select(0):  # readable would mean that the node has closed it
@@ -822,6 +1212,8 @@ class _Endpoint:
             conn = self.connect(min(attempt.timeout, 1))
         except OSError as e:
             raise _broken(attempt, False, e) from e
+        sock, waiting = conn.sock, attempt.waits.sockets if attempt.waits else {}
+        waiting[sock] = os.getpid()
         try:
             conn.sock.settimeout(max(deadline - time.monotonic(), 0.001))
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # it may have answered before the end
@@ -836,8 +1228,13 @@ class _Endpoint:
         except (OSError, http.client.HTTPException) as e:
             conn.close()
             raise _broken(attempt, True, e) from e
+        except BaseException:  # such as Ctrl-C; the node must not keep a request waiting
+            conn.close()
+            raise
+        finally:
+            del waiting[sock]
         if conn.sock:  # the node keeps the connection open
-            self.idle.append((conn, os.getpid()))
+            self.idle.append((conn, os.getpid(), _clocks()))
         return _answer(attempt, answer.status, answer.headers, data)
 
 
@@ -903,6 +1300,19 @@ def _unanswered(writes, detail, status=0):
     return _error(code, True, detail, outcome, status)
 
 
+def _in_doubt(error):
+    """Returns the error of a write of which an earlier attempt may have been applied."""
+    if error.outcome == "unknown":
+        return error
+    doubt = _unanswered(True, f"an earlier attempt may have been applied; the last: {error}")
+    doubt.request_id, doubt.__cause__ = error.request_id, error
+    return doubt
+
+
+def _closed():
+    return _error("closed", False, "the client was closed")
+
+
 def _writes(method, target):
     return method != "GET" and target != _QUERY
 
@@ -927,8 +1337,10 @@ def _bearer(token):
 
 def _seconds(duration):
     if isinstance(duration, datetime.timedelta):
-        return duration.total_seconds()
-    if isinstance(duration, numbers.Number):
+        duration = duration.total_seconds()
+    if isinstance(duration, numbers.Number) and not isinstance(duration, bool):
+        if math.isnan(duration):
+            raise ValueError("duration: want a number of seconds, not nan")
         return duration
     if not isinstance(duration, str):
         raise TypeError(f"duration {duration!r}: want seconds, a timedelta, or text such as 90s")
@@ -958,7 +1370,7 @@ def _bytes(data, name="key"):
         return data.encode() if isinstance(data, str) else bytes(memoryview(data))
     except TypeError:
         raise TypeError(f"{name}: want str or bytes, not {type(data).__name__}; "
-                        "convert it with str() or json.dumps()") from None
+                        "convert it with str(), or use put_json") from None
 
 
 def _time(text):
@@ -971,6 +1383,8 @@ def _path(key, **query):
 
 
 def _keyspace(*parts):
+    if None in parts or isinstance(parts[0], bytes):  # str would make a name of it
+        raise TypeError("want the name of a keyspace as str, and the id of a lease as int")
     return "/v1/keyspaces/" + "/".join(urllib.parse.quote(str(part), safe="") for part in parts)
 
 
@@ -983,6 +1397,8 @@ def _target(path, **query):
 
 
 def _text(name, value):
+    if name in _BINARY:
+        return _bytes(value, name)
     if name in ("ttl", "max_staleness", "wait", "waited", "default_ttl", "history"):
         value = _seconds(value)
         return f"{math.copysign(math.ceil(abs(value) * 1000), value):.0f}ms"  # 0 has a meaning of its own
@@ -991,11 +1407,34 @@ def _text(name, value):
 
 def _encode(op):
     """Returns the JSON form of an operation, a condition or a range."""
-    binary = ("key", "value", "prefix", "start", "end", "delimiter")
-    data = {name + "_b64": base64.b64encode(_bytes(op[name], name)).decode() for name in binary if name in op}
+    op = {name: value for name, value in op.items() if value is not None or name not in ("content_type", "cursor")}
+    if "json" in op:
+        if "value" in op:
+            raise TypeError("an operation has a value or json, not both")
+        op["value"] = _dumps(op.pop("json"))
+        op.setdefault("content_type", "application/json")
+    data = {name + "_b64": base64.b64encode(_bytes(op[name], name)).decode() for name in _BINARY if name in op}
     rest = {name: value for name, value in op.items() if name + "_b64" not in data}
     return {**data, **{name: value if isinstance(value, bool) or name == "limit" else _text(name, value)
                        for name, value in rest.items()}}
+
+
+def _dumps(value):
+    return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+
+
+def _body(parts):
+    return json.dumps({name: list(map(_encode, part)) for name, part in parts.items() if part}).encode()
+
+
+def _transaction(body, ops):
+    return Transaction(body["succeeded"], int(body.get("version", 0)), list(map(_decode, body["results"], ops)))
+
+
+def _changes(changes, version, waiting):
+    result = Changes((changes, version))
+    result.waiting = waiting
+    return result
 
 
 def _item(fields):

@@ -32,6 +32,12 @@ class Item(NamedTuple):
     @property
     def lease(self) -> Optional[int]: ...
 
+    def json(self) -> Any: ...
+
+
+class Changes(Tuple[List[Dict[str, Any]], int]):
+    waiting: Optional[str]
+
 
 class Transaction(NamedTuple):
     succeeded: bool
@@ -59,6 +65,7 @@ class Error(Exception):
     version: int
     failed_guard: Optional[int]
     request_id: Optional[str]
+    idempotency_key: Optional[str]
 
 
 class NotFound(Error):
@@ -107,6 +114,19 @@ class Client:
             max_staleness: Optional[_Duration] = ..., min_version: Optional[_Version] = ...,
             at: Optional[_Version] = ...) -> Item: ...
 
+    def find(self, key: _Data, *, wait: Optional[_Duration] = ..., consistency: Optional[_Consistency] = ...,
+             max_staleness: Optional[_Duration] = ..., min_version: Optional[_Version] = ...,
+             at: Optional[_Version] = ...) -> Optional[Item]: ...
+
+    def get_json(self, key: _Data, default: Any = None, *, wait: Optional[_Duration] = ...,
+                 consistency: Optional[_Consistency] = ..., max_staleness: Optional[_Duration] = ...,
+                 min_version: Optional[_Version] = ..., at: Optional[_Version] = ...) -> Any: ...
+
+    def put_json(self, key: _Data, value: Any, *, content_type: str = "application/json",
+                 ttl: Optional[_Duration] = ..., if_match: Optional[_Version] = ..., if_absent: bool = ...,
+                 wait: Optional[_Duration] = ..., idempotency_key: Optional[str] = ..., keep_expiry: bool = ...,
+                 lease: Optional[int] = ...) -> int: ...
+
     def put(self, key: _Data, value: _Data, *, ttl: Optional[_Duration] = None, if_match: Optional[_Version] = None,
             if_absent: bool = False, wait: Optional[_Duration] = None, content_type: Optional[str] = None,
             idempotency_key: Optional[str] = None, keep_expiry: bool = False, lease: Optional[int] = None) -> int: ...
@@ -114,8 +134,9 @@ class Client:
     def delete(self, key: _Data, *, if_match: Optional[_Version] = None,
                idempotency_key: Optional[str] = None) -> bool: ...
 
-    def delete_range(self, *, prefix: Optional[_Key] = ..., start: Optional[_Key] = ..., end: Optional[_Key] = ...,
-                     all: bool = ..., atomic: bool = ...) -> int: ...
+    def delete_range(self, *, idempotency_key: Optional[str] = None, prefix: Optional[_Key] = ...,
+                     start: Optional[_Key] = ..., end: Optional[_Key] = ..., all: bool = ...,
+                     atomic: bool = ...) -> int: ...
 
     def add(self, key: _Data, delta: int = 1, *, ttl: Optional[_Duration] = None,
             idempotency_key: Optional[str] = None, keep_expiry: bool = False) -> int: ...
@@ -129,6 +150,12 @@ class Client:
              max_staleness: Optional[_Duration] = ..., min_version: Optional[_Version] = ...,
              at: Optional[_Version] = ...) -> Generator[Item, None, None]: ...
 
+    def pages(self, *, limit: Optional[int] = None, page: int = 1000, prefix: Optional[_Key] = ...,
+              start: Optional[_Key] = ..., end: Optional[_Key] = ..., reverse: bool = ..., keys_only: bool = ...,
+              snapshot: bool = ..., delimiter: Optional[_Key] = ..., consistency: Optional[_Consistency] = ...,
+              max_staleness: Optional[_Duration] = ..., min_version: Optional[_Version] = ...,
+              at: Optional[_Version] = ...) -> Generator[Page, None, None]: ...
+
     def query(self, gets: Iterable[_Data] = (), ranges: _Dicts = (), *, consistency: Optional[_Consistency] = ...,
               max_staleness: Optional[_Duration] = ..., min_version: Optional[_Version] = ...,
               at: Optional[_Version] = ...) -> Query: ...
@@ -136,14 +163,15 @@ class Client:
     def watch(self, since: Optional[_Version] = None, *, initial: bool = False, cluster: Optional[str] = None,
               key: Optional[_Keys] = ..., prefix: Optional[_Keys] = ..., start: Optional[_Key] = ...,
               end: Optional[_Key] = ..., keys_only: bool = ..., touches: bool = ...,
-              events: Optional[Literal["delete"]] = ...) -> Generator[Tuple[List[Dict[str, Any]], int], None, None]: ...
+              events: Optional[Literal["delete"]] = ...) -> Generator[Changes, None, None]: ...
 
     def lock(self, key: _Data, *, ttl: _Duration = 15, wait: _Duration = 0, value: _Data = b"") -> "Lock": ...
 
     def txn(self, then: _Dicts, *, if_: Optional[_Dicts] = (), else_: Optional[_Dicts] = (),
             idempotency_key: Optional[str] = None) -> Transaction: ...
 
-    def transact(self, decide: Callable[[Callable[[_Key], Optional[Item]]], Optional[_Dicts]]) -> Transaction: ...
+    def transact(self, decide: Callable[[Callable[[_Key], Optional[Item]]], Optional[_Dicts]], *,
+                 idempotency_key: Optional[str] = None) -> Transaction: ...
 
     def batch(self, ops: _Dicts, *, idempotency_key: Optional[str] = None) -> List[Union[Dict[str, Any], Error]]: ...
 

@@ -6,10 +6,12 @@ import json
 import math
 import os
 import pathlib
+import socket
 import tempfile
 import threading
 import time
 import unittest
+import unittest.mock
 
 import quorate
 
@@ -52,9 +54,9 @@ def put(key):
 
 
 class Scripted(unittest.TestCase):
-    def node(self, *steps, cluster="c1"):
+    def node(self, *steps, cluster="c1", address=("127.0.0.1", 0)):
         """Starts a node that answers with one step after the other, and then repeats the last."""
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Node)
+        server = http.server.ThreadingHTTPServer(address, Node)
         server.requests, server.url = [], f"127.0.0.1:{server.server_port}"
         server.probes, server.probe, server.cluster = [], Node.answer, cluster
         server.script = lambda request: steps[min(len(server.requests), len(steps)) - 1](request)
@@ -62,6 +64,22 @@ class Scripted(unittest.TestCase):
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
         return server
+
+    def named(self, first, second):
+        """Starts two nodes, and returns a URL whose name has the addresses in self.addresses."""
+        def resolve(host, *args, **options):
+            hosts = self.addresses if host == "db.test" else [host]
+            return [info for each in hosts for info in real(each, *args, **options)]
+
+        port, real = self.node(first).server_port, socket.getaddrinfo
+        try:
+            self.node(second, address=("127.0.0.2", port))
+        except OSError as e:
+            self.skipTest(f"no second loopback address: {e}")
+        self.addresses, patch = ["127.0.0.1", "127.0.0.2"], unittest.mock.patch("socket.getaddrinfo", resolve)
+        patch.start()
+        self.addCleanup(patch.stop)
+        return f"db.test:{port}"
 
 
 class Test(Scripted):
@@ -149,6 +167,50 @@ class Test(Scripted):
             next(db.watch(5, cluster="old"))
         self.assertEqual(node.requests[0].headers["Quorate-Cluster"], "old")
 
+    def test_name_gets_another_address(self):
+        url = self.named(lambda r: r.refuse(503, "unavailable"), lambda r: r.answer(r.headers["Host"]))
+        with quorate.Client(url, timeout=60) as db:
+            second = self.addresses.pop()
+            quorate._run(db._names.refresh(60))
+            self.addresses.append(second)
+            self.assertEqual(db.get_json("k"), url)
+
+    def test_lock_and_lease_serve_one_block(self):
+        with quorate.Client(self.node(lambda request: request.answer({"id": "5", "deleted": 0})).url) as db:
+            for held, error in (db.lock("k", ttl="1h"), quorate.FenceLost), (db.lease("app", "1h"), RuntimeError):
+                with held:
+                    self.assertRaises(RuntimeError, held.__enter__)
+                self.assertRaises(error, held.__enter__)
+
+    def test_close_ends_a_wait_and_releases_the_lock(self):
+        released = threading.Event()
+        node = self.node(lambda request: (db.close(), request.hang()), Node.answer,
+                         lambda request: (request.answer(), released.set()))
+        db = quorate.Client(node.url, timeout=60)
+        self.assertRaisesRegex(quorate.Error, "closed", db.lock, "k", wait="1h")
+        self.assertTrue(released.wait(60))
+        self.assertEqual(node.requests[2].command, "DELETE")
+
+    def test_retry_waits_only_for_the_rest(self):
+        node = self.node(lambda request: request.refuse(503, "unavailable"), Node.answer)
+        with quorate.Client(node.url) as db:
+            db.get("k", wait=60)
+        self.assertLess(quorate._seconds(node.requests[1].path.partition("wait=")[2]), 60)
+
+    def test_doubtful_arguments_send_nothing(self):
+        node = self.node(Node.answer)
+        with quorate.Client(node.url) as db:
+            calls = [
+                lambda: db.add("n", None), lambda: db.touch("k", None), lambda: db.put("k", "v", ttl=True),
+                lambda: db.put("k", "v", if_absent="false"), lambda: db.lock("k", ttl=0),
+                lambda: db.drop_keyspace(None), lambda: db.delete_range(prefix=1), lambda: db.put_json("k", math.nan),
+                lambda: db.delete_range(start=None, end="b"), lambda: db.delete_range(start="a", end=""),
+                lambda: list(db.scan(limit=-1)), lambda: list(db.scan(delimiter="/")),
+            ]
+            for call in calls:
+                self.assertRaises((TypeError, ValueError), call)
+        self.assertEqual(node.requests, [])
+
     def test_wrong_types_are_named(self):
         with quorate.Client(self.node(Node.answer).url) as db:
             self.assertRaisesRegex(TypeError, "value: want str or bytes, not int", db.put, "n", 5)
@@ -233,9 +295,17 @@ class TestTokenFile(Scripted):
         with quorate.Client(node.url, token_file=self.file) as db:
             for change in lambda: self.file.write_text(""), self.file.unlink, lambda: self.file.write_text("new"):
                 change()
-                db._token.read_at -= 1
+                db._token.read_at, db._token.found = -math.inf, quorate._clocks()
                 db.put("k", "v")
         self.assertEqual(self.sent(node), ["old", "old", "new"])
+
+    def test_token_is_dropped_when_its_file_stays_away(self):
+        node = self.node(Node.answer)
+        with quorate.Client(node.url, token_file=self.file) as db:
+            self.file.unlink()
+            db._token.read_at, db._token.found = -math.inf, (0, 0)
+            db.put("k", "v")
+        self.assertIsNone(node.requests[0].headers["Authorization"])
 
     def test_write_in_doubt_keeps_its_token(self):
         """Idempotency keys belong to a token, so another token would write a second time."""

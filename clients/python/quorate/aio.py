@@ -11,128 +11,54 @@ The methods, results and exceptions are those of quorate.Client. A client belong
 
 import asyncio
 import contextlib
-import http.client
 import inspect
-import random
-import time
-import types
-from typing import Any, AsyncIterator, Callable, Coroutine, Dict, Generator, List, Optional
+from typing import Any, AsyncGenerator, Callable, Coroutine, Generator, Optional
 
 import quorate
-from quorate import ConditionFailed, Conflict, Error, FenceLost, NotFound
-
-try:
-    import aiohttp
-    import yarl
-except ImportError as e:
-    raise ImportError("quorate.aio needs aiohttp: pip install aiohttp") from e
+from quorate import FenceLost
+from quorate._transport import Steps, Transport, cancel
 
 __all__ = ["Client", "Lease", "Lock"]
 
 _core: Any = quorate  # its stubs leave out the private parts that both clients share
-_Steps = Generator[Any, Any, Any]
-_CONNECTIONS = 128  # to one node, for requests that do not wait
 
 
-class _Transport:
-    """Performs the I/O of the calls of a client and of its locks."""
+class _Iterating(AsyncGenerator[Any, None]):
+    """The items of a call. Unlike a generator, it survives a cancelled anext: the next one gets the item."""
 
-    def __init__(self, tls: Any) -> None:
-        self.tls = tls
-        self.sessions: Dict[bool, aiohttp.ClientSession] = {}
-        self.surveying: Optional["asyncio.Future[Any]"] = None
-        self.keepers: List["asyncio.Future[Any]"] = []
+    def __init__(self, transport: Transport, steps: Steps) -> None:
+        self.transport, self.steps = transport, steps
+        self.fetching: Optional["asyncio.Future[Any]"] = None
+        self.running = False
 
-    async def run(self, steps: _Steps, urgent: bool = False) -> Any:
-        """Returns the next item of a call, or its result."""
-        resume: Callable[[Any], Any] = steps.send
-        reply = None
-        while True:
+    async def asend(self, value: None) -> Any:
+        if self.running:
+            raise RuntimeError("another task is waiting for the next item")
+        item = None if self.fetching else next(self.steps, None)
+        if self.transport.is_step(item):
+            self.fetching = self.transport.start(self.transport.run(self.steps, first=item))
+        fetching = self.fetching
+        if fetching:
+            self.running = True
             try:
-                step = resume(reply)
-            except StopIteration as end:
-                return end.value
-            resume, reply = steps.send, None
-            if isinstance(step, _core._Attempt):
-                try:
-                    reply = await self.send(step, urgent)
-                except Error as e:
-                    resume, reply = steps.throw, e
-            elif isinstance(step, _core._Survey):
-                if not self.surveying or self.surveying.done():  # concurrent calls share one
-                    self.surveying = asyncio.get_running_loop().run_in_executor(None, _core._survey, *step)
-                reply = await asyncio.shield(self.surveying)
-            elif isinstance(step, _core._Pause):
-                await asyncio.sleep(step.seconds)
-            else:
-                return step
+                await asyncio.wait([fetching])
+            finally:
+                self.running = False
+            self.fetching = None
+            if fetching.cancelled():
+                self.steps.close()
+                raise _core._closed()
+            item = fetching.result()
+        if item is None:
+            raise StopAsyncIteration
+        return item
 
-    def keep(self, steps: _Steps) -> "asyncio.Future[Any]":
-        """Runs the renewals of a lock or a lease in a task."""
-        def finish(task: "asyncio.Future[Any]") -> None:
-            self.keepers.remove(task)
-            steps.close()
-
-        async def renew() -> None:
-            await asyncio.sleep(first.seconds)
-            await self.run(steps, urgent=True)
-
-        first = next(steps)  # a generator that has not begun would not report the loss when it is closed
-        task = asyncio.ensure_future(renew())
-        task.add_done_callback(finish)
-        self.keepers.append(task)
-        return task
-
-    def session(self, unlimited: bool) -> aiohttp.ClientSession:
-        """Waits and renewals have their own connections, so that they and other requests do not block each other."""
-        async def count_sent(session: Any, context: Any, params: Any) -> None:
-            context.trace_request_ctx.sent += 1
-
-        if unlimited not in self.sessions:
-            # The kind of exception does not show whether a request was sent: aiohttp may repeat one by itself.
-            trace: Any = aiohttp.TraceConfig()
-            trace.on_request_headers_sent.append(count_sent)
-            self.sessions[unlimited] = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=self.tls, limit=0, limit_per_host=0 if unlimited else _CONNECTIONS),
-                cookie_jar=aiohttp.DummyCookieJar(), skip_auto_headers=["Accept-Encoding", "Content-Type"],
-                auto_decompress=False, trace_configs=[trace])
-        return self.sessions[unlimited]
-
-    async def send(self, attempt: Any, urgent: bool) -> Any:
-        progress: Any = types.SimpleNamespace(sent=0)
-        timeout = aiohttp.ClientTimeout(total=None if attempt.state else attempt.timeout, sock_read=attempt.timeout,
-                                        sock_connect=min(attempt.timeout, 1))
-        headers = {name: text.decode() if isinstance(text, bytes) else text for name, text in attempt.headers.items()}
-        try:
-            async with self.session(urgent or attempt.waits or bool(attempt.state)).request(
-                    attempt.method, yarl.URL(attempt.endpoint.origin + attempt.target, encoded=True), data=attempt.body,
-                    headers=headers, timeout=timeout, allow_redirects=False, trace_request_ctx=progress) as answer:
-                data = None
-                if attempt.state and answer.status == 200:
-                    while not data:
-                        data = attempt.state.feed(await answer.content.readany())
-                else:
-                    data = await answer.read()
-        except (aiohttp.ClientError, asyncio.TimeoutError, OSError, http.client.HTTPException) as e:
-            raise _core._broken(attempt, progress.sent, e) from e
-        try:
-            return _core._answer(attempt, answer.status, answer.headers, data)
-        except Error as e:
-            if progress.sent > 1 and attempt.method != "GET" and not isinstance(e, Conflict):
-                raise _core._broken(attempt, True, e) from e  # a refusal of the repetition settles nothing
-            raise
-
-    async def close(self) -> None:
-        await _cancel(*self.keepers)
-        while self.sessions:
-            await self.sessions.popitem()[1].close()
-
-
-async def _cancel(*tasks: "asyncio.Future[Any]") -> None:
-    for task in tasks:
-        task.cancel()
-    if tasks:
-        await asyncio.wait(tasks)
+    async def athrow(self, *exception: Any) -> Any:  # type: ignore[override]
+        if self.fetching:
+            await cancel(self.fetching)
+            self.fetching = None
+        self.steps.close()
+        self.steps.throw(*exception)
 
 
 class _Acquiring(Coroutine[Any, Any, Any]):
@@ -155,20 +81,18 @@ class _Acquiring(Coroutine[Any, Any, Any]):
 
     async def __aenter__(self) -> Any:
         self.held = await self.acquire
-        return self.held
+        return await self.held.__aenter__()
 
     async def __aexit__(self, *exception: object) -> None:
         await self.held.__aexit__(*exception)
 
 
-def _asynchronous(call: Callable[..., _Steps], iterates: bool) -> Callable[..., Any]:
+def _asynchronous(call: Callable[..., Steps], iterates: bool) -> Callable[..., Any]:
     async def run(self: "Client", *args: Any, **options: Any) -> Any:
         return await self._transport.run(call(self, *args, **options))
 
-    async def iterate(self: "Client", *args: Any, **options: Any) -> AsyncIterator[Any]:
-        steps = call(self, *args, **options)
-        while (item := await self._transport.run(steps)) is not None:
-            yield item
+    def iterate(self: "Client", *args: Any, **options: Any) -> _Iterating:
+        return _Iterating(self._transport, call(self, *args, **options))
 
     if call.__name__ in ("lock", "lease"):
         return lambda *args, **options: _Acquiring(run(*args, **options))
@@ -183,51 +107,45 @@ class Client(_core._Calls):
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
-        self._transport = _Transport(self._tls)
+        self._transport = Transport(self._tls, self._endpoints)
 
     async def __aenter__(self) -> "Client":
+        self._transport.closed = False
         return self
 
     async def __aexit__(self, *exception: object) -> None:
         await self.close()
 
     async def close(self) -> None:
-        """Closes the connections. Locks and leases that are still held are lost, and expire."""
+        """Ends all calls, and closes the connections. Locks and leases that are still held are lost, and expire.
+        Later calls raise an Error, unless "async with" opens the client again."""
         await self._transport.close()
 
-    async def transact(self, decide: Callable[[Any], Any]) -> quorate.Transaction:
-        """Awaits decide(get), which reads keys and returns operations as for txn, and applies these if nothing
-        that was read has changed. Otherwise it calls decide again. await get(key) returns an Item, or None."""
-        deadline = time.monotonic() + self._timeout
-        while time.monotonic() < deadline:
-            with contextlib.suppress(ConditionFailed):
-                return await self._attempt(decide)
-            await asyncio.sleep(random.uniform(0, 0.1))
-        return await self._attempt(decide)
-
-    async def _attempt(self, decide: Callable[[Any], Any]) -> quorate.Transaction:
-        read: Dict[bytes, Optional[quorate.Item]] = {}
+    async def transact(self, decide: Callable[[Any], Any], *,
+                       idempotency_key: Optional[str] = None) -> quorate.Transaction:
+        """As quorate.Client.transact, but it awaits decide(get). await get(key) returns an Item, or None."""
+        call, run = _core._Transact(self, idempotency_key), self._transport.run
 
         async def get(key: Any) -> Optional[quorate.Item]:
-            key, item = _core._bytes(key), None
-            if key not in read:
-                with contextlib.suppress(NotFound):
-                    item = await self.get(key)
-            return read.setdefault(key, item)  # a key that is read again is the same
+            return await run(call.get(key))
 
-        def facts() -> List[Dict[str, Any]]:
-            return [_core._unchanged(key, item) for key, item in read.items()]
+        done = await run(call.resume())
+        while not done:
+            try:
+                then = decide(get)
+                if inspect.isawaitable(then):
+                    then = await then
+                then = [op async for op in then] if hasattr(then, "__aiter__") else _core._listed(then)
+            except Exception as e:
+                if await run(call.stands(e)):
+                    raise
+            else:
+                done = await run(call.commit(then))
+        return done
 
-        try:
-            then = decide(get)
-            if inspect.isawaitable(then):
-                then = await then
-            then = [op async for op in then] if hasattr(then, "__aiter__") else _core._listed(then)
-        except Exception:
-            if len(read) > 1:  # of different moments, perhaps
-                await self.txn((), if_=facts())
-            raise
-        return await self.txn(then, if_=facts())
+    def _finish(self, steps: Steps) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop has ended
+            self._transport.finish(steps)
 
     def _new_lock(self, *args: Any) -> "Lock":
         return Lock(self, *args)
@@ -250,12 +168,15 @@ class Lock(_core._LockCalls, Client):
             return
         held = self.held
         self._released.set()
-        await _cancel(self._keeper)
-        await self._transport.run(self._delete(held), urgent=True)
+        self._keeper.cancel()
+        await asyncio.shield(self._transport.finish(self._delete(held)))
 
     async def close(self) -> None:
         """Releases the lock."""
         await self.release()
+
+    async def __aenter__(self) -> "Lock":
+        return self._enter()
 
     async def __aexit__(self, *exception: object) -> None:
         with contextlib.suppress(*[FenceLost] if exception[0] else []):  # do not hide the block's own exception
@@ -270,7 +191,7 @@ class Lease(_core._LeaseCalls):
         self._keeper = client._transport.keep(self._keep(ttl, renewed))
 
     async def __aenter__(self) -> "Lease":
-        return self
+        return self._enter()
 
     async def __aexit__(self, *exception: object) -> None:
         await self.close()
@@ -280,5 +201,5 @@ class Lease(_core._LeaseCalls):
         if self._closed.is_set():
             return
         self._closed.set()
-        await _cancel(self._keeper)
-        await self._client._transport.run(self._revoke())
+        self._keeper.cancel()
+        await asyncio.shield(self._client._transport.finish(self._revoke()))

@@ -4,8 +4,8 @@ import asyncio
 from typing import (Any, AsyncContextManager, AsyncGenerator, AsyncIterable, Awaitable, Callable, Coroutine, Dict,
                     Iterable, List, Literal, Mapping, Optional, Tuple, TypeVar, Union)
 
-from quorate import (Error, Item, Query, Transaction, _Consistency, _Data, _Dicts, _Duration, _Key, _Keys, _Path,
-                     _Version)
+from quorate import (Changes, Error, Item, Page, Query, Transaction, _Consistency, _Data, _Dicts, _Duration, _Key,
+                     _Keys, _Path, _Version)
 
 _Self = TypeVar("_Self")
 _Held = TypeVar("_Held")
@@ -34,6 +34,19 @@ class Client:
                   max_staleness: Optional[_Duration] = ..., min_version: Optional[_Version] = ...,
                   at: Optional[_Version] = ...) -> Item: ...
 
+    async def find(self, key: _Data, *, wait: Optional[_Duration] = ..., consistency: Optional[_Consistency] = ...,
+                   max_staleness: Optional[_Duration] = ..., min_version: Optional[_Version] = ...,
+                   at: Optional[_Version] = ...) -> Optional[Item]: ...
+
+    async def get_json(self, key: _Data, default: Any = None, *, wait: Optional[_Duration] = ...,
+                       consistency: Optional[_Consistency] = ..., max_staleness: Optional[_Duration] = ...,
+                       min_version: Optional[_Version] = ..., at: Optional[_Version] = ...) -> Any: ...
+
+    async def put_json(self, key: _Data, value: Any, *, content_type: str = "application/json",
+                       ttl: Optional[_Duration] = ..., if_match: Optional[_Version] = ..., if_absent: bool = ...,
+                       wait: Optional[_Duration] = ..., idempotency_key: Optional[str] = ..., keep_expiry: bool = ...,
+                       lease: Optional[int] = ...) -> int: ...
+
     async def put(self, key: _Data, value: _Data, *, ttl: Optional[_Duration] = None,
                   if_match: Optional[_Version] = None, if_absent: bool = False, wait: Optional[_Duration] = None,
                   content_type: Optional[str] = None, idempotency_key: Optional[str] = None, keep_expiry: bool = False,
@@ -42,8 +55,9 @@ class Client:
     async def delete(self, key: _Data, *, if_match: Optional[_Version] = None,
                      idempotency_key: Optional[str] = None) -> bool: ...
 
-    async def delete_range(self, *, prefix: Optional[_Key] = ..., start: Optional[_Key] = ...,
-                           end: Optional[_Key] = ..., all: bool = ..., atomic: bool = ...) -> int: ...
+    async def delete_range(self, *, idempotency_key: Optional[str] = None, prefix: Optional[_Key] = ...,
+                           start: Optional[_Key] = ..., end: Optional[_Key] = ..., all: bool = ...,
+                           atomic: bool = ...) -> int: ...
 
     async def add(self, key: _Data, delta: int = 1, *, ttl: Optional[_Duration] = None,
                   idempotency_key: Optional[str] = None, keep_expiry: bool = False) -> int: ...
@@ -57,6 +71,12 @@ class Client:
              max_staleness: Optional[_Duration] = ..., min_version: Optional[_Version] = ...,
              at: Optional[_Version] = ...) -> AsyncGenerator[Item, None]: ...
 
+    def pages(self, *, limit: Optional[int] = None, page: int = 1000, prefix: Optional[_Key] = ...,
+              start: Optional[_Key] = ..., end: Optional[_Key] = ..., reverse: bool = ..., keys_only: bool = ...,
+              snapshot: bool = ..., delimiter: Optional[_Key] = ..., consistency: Optional[_Consistency] = ...,
+              max_staleness: Optional[_Duration] = ..., min_version: Optional[_Version] = ...,
+              at: Optional[_Version] = ...) -> AsyncGenerator[Page, None]: ...
+
     async def query(self, gets: Iterable[_Data] = (), ranges: _Dicts = (), *, consistency: Optional[_Consistency] = ...,
                     max_staleness: Optional[_Duration] = ..., min_version: Optional[_Version] = ...,
                     at: Optional[_Version] = ...) -> Query: ...
@@ -64,7 +84,7 @@ class Client:
     def watch(self, since: Optional[_Version] = None, *, initial: bool = False, cluster: Optional[str] = None,
               key: Optional[_Keys] = ..., prefix: Optional[_Keys] = ..., start: Optional[_Key] = ...,
               end: Optional[_Key] = ..., keys_only: bool = ..., touches: bool = ...,
-              events: Optional[Literal["delete"]] = ...) -> AsyncGenerator[Tuple[List[Dict[str, Any]], int], None]: ...
+              events: Optional[Literal["delete"]] = ...) -> AsyncGenerator[Changes, None]: ...
 
     def lock(self, key: _Data, *, ttl: _Duration = 15, wait: _Duration = 0,
              value: _Data = b"") -> _Acquiring["Lock"]: ...
@@ -72,8 +92,8 @@ class Client:
     async def txn(self, then: _Dicts, *, if_: Optional[_Dicts] = (), else_: Optional[_Dicts] = (),
                   idempotency_key: Optional[str] = None) -> Transaction: ...
 
-    async def transact(self,
-                       decide: Callable[[Callable[[_Key], Awaitable[Optional[Item]]]], _Decision]) -> Transaction: ...
+    async def transact(self, decide: Callable[[Callable[[_Key], Awaitable[Optional[Item]]]], _Decision], *,
+                       idempotency_key: Optional[str] = None) -> Transaction: ...
 
     async def batch(self, ops: _Dicts, *,
                     idempotency_key: Optional[str] = None) -> List[Union[Dict[str, Any], Error]]: ...
