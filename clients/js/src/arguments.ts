@@ -1,5 +1,8 @@
 // Checks arguments, and converts them to their form in the HTTP API. Callers may have no type checker.
 
+import { base64, stringify } from "./json.js";
+import { Txn } from "./options.js";
+
 type Scalar = string | number | boolean | Uint8Array;
 type Convert = (value: unknown, name: string) => Scalar | Scalar[];
 
@@ -27,8 +30,20 @@ export function bytes(value: unknown, name: string): Uint8Array {
 
 const units: Record<string, number> = { w: 6048e5, d: 864e5, h: 36e5, m: 6e4, s: 1e3, ms: 1, us: 1e-3, ns: 1e-6 };
 
+const warned = new Set<string>();
+
+/** Warns once for each option whose number is so small that it was probably meant as seconds. */
+function warnOfSeconds(value: number, name: string): void {
+  if (value === 0 || value >= 1000 || warned.has(name)) return;
+  warned.add(name);
+  console.warn(`quorate: ${name}: ${value} means ${value} milliseconds; write "${value}s" or "${value}ms" to name the unit`);
+}
+
 export function milliseconds(value: unknown, name: string): number {
-  if (typeof value === "number" && value >= 0 && value <= Number.MAX_SAFE_INTEGER) return value;
+  if (typeof value === "number" && value >= 0 && value <= Number.MAX_SAFE_INTEGER) {
+    warnOfSeconds(value, name);
+    return value;
+  }
   if (typeof value !== "string" || !/^(0|(\d+(\.\d+)?(ms|us|ns|[wdhms]))+)$/.test(value)) {
     throw wrong(name, 'milliseconds, or text such as "90s" or "1h30m"', value);
   }
@@ -36,7 +51,8 @@ export function milliseconds(value: unknown, name: string): number {
 }
 
 /** Rounds up, because 0 has a meaning of its own. */
-export const duration: Convert = (value, name) => `${Math.ceil(milliseconds(value, name))}ms`;
+export const durationText = (ms: number): string => `${Math.ceil(ms)}ms`;
+export const duration: Convert = (value, name) => durationText(milliseconds(value, name));
 
 function decimal(pattern: RegExp, want: string): (value: unknown, name: string) => string {
   return (value, name) => {
@@ -70,11 +86,11 @@ const conditions: Record<string, Convert> = {
   ifMatch: decimal(/^[1-9]\d*$/, "a version above 0, as a bigint or decimal text"), ifAbsent: flag,
   version, exists: flag, atLeast: integer, atMost: integer, unchangedSince: version, at: version, minVersion: version,
   maxStaleness: duration, key: someBytes, prefix: someBytes, start: bytes, end: bytes, value: bytes, op: text,
-  delta: integer, lease: leaseId, all: flag, atomic: flag, idempotencyKey: text, fence: text,
+  delta: integer, lease: leaseId, all: flag, atomic: flag, idempotencyKey: text, fence: text, json: stringify,
 };
 
 const settings: Record<string, Convert> = {
-  ttl: duration, wait: duration, waited: duration, defaultTtl: duration, history: duration, since: version,
+  ttl: duration, wait: duration, defaultTtl: duration, history: duration, since: version,
   keepExpiry: flag, reverse: flag, keysOnly: flag, snapshot: flag, initial: flag, touches: flag,
   limit: count, page: count, quotaBytes: count, delimiter: bytes,
   contentType: text, consistency: text, cursor: text, cluster: text, events: text,
@@ -106,11 +122,7 @@ export function list<T>(given: Iterable<T>, name: string): T[] {
 
 const snakeCase = (name: string): string => name.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`);
 
-export function base64(data: Uint8Array): string {
-  let binary = "";
-  for (let i = 0; i < data.length; i += 8192) binary += String.fromCharCode(...data.subarray(i, i + 8192));
-  return btoa(binary);
-}
+export const randomKey = (): string => base64(crypto.getRandomValues(new Uint8Array(18)));
 
 export function percentEncode(data: Uint8Array): string {
   return Array.from(data, byte => {
@@ -139,4 +151,27 @@ export function keyspacePath(name: unknown): string {
 export function toJSON(converted: Fields): Record<string, unknown> {
   return Object.fromEntries(Object.entries(converted).map(([name, value]) =>
     value instanceof Uint8Array ? [`${snakeCase(name)}_b64`, base64(value)] : [snakeCase(name), value]));
+}
+
+/** Returns an operation in the form of the HTTP API. */
+export function opJSON(op: unknown): Record<string, unknown> {
+  const { json, ...rest } = fields(op, "op key value json delta ttl keepExpiry lease contentType ifMatch ifAbsent");
+  if (json === undefined) return toJSON(rest);
+  if ("value" in rest) throw new TypeError("an operation has a value or json, not both");
+  return toJSON({ contentType: "application/json", ...rest, value: bytes(json, "json") });
+}
+
+const guardJSON = (guard: unknown): Record<string, unknown> =>
+  toJSON(fields(guard, "key version exists value atLeast atMost prefix start end unchangedSince"));
+
+export function txnBody(txn: Txn): string {
+  fields(txn, "if then else");
+  const sent: Record<string, unknown> = {};
+  for (const part of ["if", "then", "else"] as const) {
+    if (!(part in txn)) continue;
+    const entries = list<unknown>(txn[part] as Iterable<unknown>, part);
+    if (entries.length > 0) sent[part] = entries.map(part === "if" ? guardJSON : opJSON);
+    else if (part === "if") throw new TypeError("if: the list is empty; leave it out to write without a condition");
+  }
+  return JSON.stringify(sent);
 }

@@ -1,28 +1,35 @@
 import {
-  base64, bytes, duration, Fields, fields, keyspacePath, keyTarget, leaseId, list, milliseconds, percentEncode, target, toJSON, wrong,
+  bytes, duration, durationText, Fields, fields, keyspacePath, keyTarget, leaseId, list, milliseconds, opJSON, percentEncode,
+  randomKey, target, toJSON, txnBody, wrong,
 } from "./arguments.js";
+import { Batch } from "./batch.js";
 import { Endpoints } from "./endpoints.js";
-import { ConditionFailed, Conflict, errorOf, NotFound, QuorateError } from "./errors.js";
+import { ConditionFailed, Conflict, errorOf, NotFound, OutcomeUnknown, QuorateError } from "./errors.js";
+import { serializable, stringify } from "./json.js";
 import {
-  CallOptions, ClientOptions, Data, DeleteRangeOptions, Duration, Expiry, GetOptions, Guard, IfMatch, KeyspaceOptions,
+  CallOptions, ClientOptions, Data, DeleteRangeOptions, Duration, Expiry, GetOptions, IfMatch, KeyspaceOptions,
   LockOptions, Op, PutOptions, QueryRange, ReadOptions, ScanOptions, Txn, WatchOptions, WriteOptions,
 } from "./options.js";
+import { inBrowser } from "./platform.js";
 import { Lease, Renewal } from "./renewal.js";
 import {
-  batchResultOf, Changes, Item, Keyspace, keyspaceOf, LeaseInfo, OpResult, pageOf, parse, QueryResult, resultOf, TxnResult,
+  Changes, Item, Keyspace, keyspaceOf, LeaseInfo, OpResult, Page, pageOf, parse, QueryResult, resultOf, TxnResult,
   Wire, WireKeyspace, WirePage,
 } from "./results.js";
 import { Answer, Request, Session } from "./session.js";
-import { sleep, stopwatch } from "./time.js";
-import { readFile, Token } from "./token.js";
+import { stopwatch } from "./time.js";
+import { Token, tokenOfFile } from "./token.js";
+import { Decide, Transact } from "./transact.js";
 import { watch } from "./watch.js";
 
 const writeNames = "idempotencyKey signal";
+const putNames = `ifMatch ifAbsent ttl keepExpiry lease contentType wait ${writeNames}`;
 const readNames = "consistency maxStaleness minVersion at signal";
 const listingNames = "prefix start end limit reverse keysOnly delimiter";
-const opNames = "op key value delta ttl keepExpiry lease contentType ifMatch ifAbsent";
-const guardNames = "key version exists value atLeast atMost prefix start end unchangedSince";
 const jsonBody = { "Content-Type": "application/json" };
+
+/** Bounds each request that releases a lock whose acquisition has failed. */
+const abandonTimeout = 3000;
 
 /** Returns the endpoints and options in the variables of the command line. */
 function fromEnvironment(options: ClientOptions): [string, ClientOptions] {
@@ -53,9 +60,11 @@ export class Client {
     if (token !== undefined && tokenFile !== undefined) throw new TypeError("pass token or tokenFile, not both");
     const addresses = typeof endpoints === "string" ? endpoints.split(",") : list(endpoints, "endpoints");
     this.session = new Session(
-      new Endpoints(addresses, (url, init) => send(url, init)), // browsers refuse fetch as a method of another object
-      new Token(tokenFile === undefined ? token : () => readFile(tokenFile)),
+      // Browsers refuse fetch as a method of another object. The caller's own may resolve names differently.
+      new Endpoints(addresses, (url, init) => send(url, init), !inBrowser && !options.fetch),
+      new Token(tokenFile === undefined ? token : tokenOfFile(tokenFile)),
       milliseconds(timeout, "timeout"));
+    if (this.session.timeout === 0) throw wrong("timeout", "a time above 0", timeout);
     Object.defineProperty(this, "session", { enumerable: false }); // console.log must not show the token
   }
 
@@ -71,9 +80,28 @@ export class Client {
     }, own, body);
   }
 
+  /** Returns a key, or undefined if it does not exist. */
+  async find(key: Data, options: GetOptions = {}): Promise<Item | undefined> {
+    return this.get(key, options).catch((error: unknown) => {
+      if (error instanceof NotFound) return undefined;
+      throw error;
+    });
+  }
+
+  /** Returns a value decoded as JSON, or undefined if the key does not exist. */
+  async getJSON<T = unknown>(key: Data, options: GetOptions = {}): Promise<T | undefined> {
+    return (await this.find(key, options))?.json<T>();
+  }
+
+  /** Writes a value encoded as JSON, and returns its new version. */
+  async putJSON(key: Data, value: unknown, options: PutOptions = {}): Promise<bigint> {
+    fields(options, putNames);
+    return this.put(key, stringify(value), { ...options, contentType: options.contentType ?? "application/json" });
+  }
+
   /** Writes a key and returns its new version. */
   async put(key: Data, value: Data, options: PutOptions = {}): Promise<bigint> {
-    const given = fields(options, `ifMatch ifAbsent ttl keepExpiry lease contentType wait ${writeNames}`);
+    const given = fields(options, putNames);
     return versionOf((await this.writeKey("PUT", key, given, { body: bytes(value, "value"), signal: options.signal })).response);
   }
 
@@ -93,8 +121,9 @@ export class Client {
     return parse<{ deleted: number }>(body).deleted;
   }
 
-  /** Adds to a counter and returns its new value. A missing key counts as 0. */
-  async add(key: Data, delta: bigint | number = 1, options: Expiry & WriteOptions = {}): Promise<bigint> {
+  /** Adds to a counter and returns its new value. A missing key counts as 0. Only a call without delta adds 1. */
+  async add(key: Data, delta?: bigint | number, options: Expiry & WriteOptions = {}): Promise<bigint> {
+    if (arguments.length < 2) delta = 1;
     const given = { op: "add", ...fields({ delta }, "delta"), ...fields(options, `ttl keepExpiry lease ${writeNames}`) };
     return BigInt(parse<{ value: string }>((await this.writeKey("POST", key, given, { signal: options.signal })).body).value);
   }
@@ -107,15 +136,24 @@ export class Client {
 
   /** Iterates over the keys of a range in order. Pages are fetched as needed. */
   async *scan(options: ScanOptions = {}): AsyncGenerator<Item, void, undefined> {
-    const { limit = Infinity, page = 1000, ...query } = fields(options, `${listingNames} page snapshot ${readNames}`);
-    for (let left = limit as number, cursor: string | undefined; left > 0;) {
-      const to = target("/v1/kv", { ...query, limit: Math.min(page as number, left), cursor });
-      const { items, next } = pageOf(await this.read<WirePage>(to, options));
+    if (options.delimiter) throw new TypeError("scan cannot return the common prefixes of a delimiter: use pages");
+    for await (const { items } of this.pages(options)) {
       for (const item of items) {
         options.signal?.throwIfAborted();
         yield item;
       }
-      [left, cursor] = [next === undefined ? 0 : left - items.length, next];
+    }
+  }
+
+  /** Iterates over a range as scan does, but yields each page, with the commonPrefixes of a delimiter. */
+  async *pages(options: ScanOptions = {}): AsyncGenerator<Page, void, undefined> {
+    const { limit = Infinity, page = 1000, ...query } = fields(options, `${listingNames} page snapshot ${readNames}`);
+    for (let left = limit as number, cursor: string | undefined; left > 0;) {
+      const to = target("/v1/kv", { ...query, limit: Math.min(page as number, left), cursor });
+      const found = pageOf(await this.read<WirePage>(to, options));
+      cursor = found.next;
+      left = cursor === undefined ? 0 : left - found.items.length - found.commonPrefixes.length;
+      yield found;
     }
   }
 
@@ -139,62 +177,65 @@ export class Client {
     return watch(this.session, options);
   }
 
-  /** Applies independent operations. The result of a failed one is an error, which is not thrown. */
+  /**
+   * Applies independent operations. The result of one that has failed despite retries is an error, which is not
+   * thrown. To complete the batch, pass all operations again with that error's idempotencyKey.
+   */
   async batch(ops: Iterable<Op>, options: WriteOptions = {}): Promise<(OpResult | QuorateError)[]> {
-    const sent = list(ops, "ops").map(op => toJSON(fields(op, opNames)));
-    const { results } = await this.post<{ results: Wire[] }>("/v1/batch", { ops: sent }, options);
-    return results.map((wire, i) => batchResultOf(wire, sent[i]?.["op"]));
+    fields(options, writeNames);
+    const { signal, idempotencyKey = randomKey() } = options;
+    const sent = list(ops, "ops").map(opJSON), batch = new Batch(sent.map(op => op["op"])), body = JSON.stringify({ ops: sent });
+    try {
+      await this.write({ method: "POST", target: "/v1/batch", headers: jsonBody, body, batch, signal }, idempotencyKey);
+    } catch (error) {
+      if (batch.results.length === 0 || signal?.aborted || !(error instanceof QuorateError)) throw error;
+    }
+    return batch.final(idempotencyKey);
   }
 
   /** Applies `then` if all conditions hold, otherwise `else`. Without `else`, a false condition throws ConditionFailed. */
   async txn(txn: Txn, options: WriteOptions = {}): Promise<TxnResult> {
-    fields(txn, "if then else");
-    const sent: Record<string, Record<string, unknown>[]> = {};
-    for (const part of ["if", "then", "else"] as const) {
-      if (!(part in txn)) continue;
-      const entries = list<unknown>(txn[part] as Iterable<unknown>, part);
-      if (entries.length > 0) sent[part] = entries.map(entry => toJSON(fields(entry, part === "if" ? guardNames : opNames)));
-      else if (part === "if") throw new TypeError("if: the list is empty; leave it out to write without a condition");
-    }
-    const done = await this.post<{ succeeded: boolean; version?: string; results: Wire[] }>("/v1/txn", sent, options);
-    const ran = sent[done.succeeded ? "then" : "else"];
-    const results = done.results.map((wire, i) => resultOf(wire, ran?.[i]?.["op"]));
-    return { succeeded: done.succeeded, version: BigInt(done.version ?? 0), results };
+    fields(options, writeNames);
+    return this.commit(txnBody(txn), options);
   }
 
   /**
    * Calls decide, which reads keys with get and returns operations. Applies these if nothing that was read has
-   * changed, and otherwise calls decide again, until the client's timeout is over.
+   * changed, and otherwise calls decide again, until the client's timeout is over. If a read fails, nothing is
+   * written. After OutcomeUnknown, call it again with the error's idempotencyKey.
    */
-  async transact(decide: Decide, options: CallOptions = {}): Promise<TxnResult> {
-    fields(options, "signal");
-    for (const age = stopwatch(); ; await sleep(Math.random() * 100, options.signal)) {
-      try {
-        return await this.decideOnce(decide, options);
-      } catch (error) {
-        if (!(error instanceof ConditionFailed) || age() >= this.session.timeout) throw error;
-      }
-    }
+  async transact(decide: Decide, options: WriteOptions = {}): Promise<TxnResult> {
+    fields(options, writeNames);
+    const { signal } = options, { commits, timeout } = this.session;
+    return new Transact({
+      commits, timeout, signal,
+      find: key => this.find(key, { signal }),
+      send: (body, idempotencyKey) => this.commit(body, { idempotencyKey, signal }),
+    }, options.idempotencyKey).run(decide);
   }
 
   /** Acquires a lock, which is renewed until it is released. Throws ConditionFailed if another client keeps it. */
   async lock(key: Data, options: LockOptions = {}): Promise<Lock> {
-    const { signal, value = "", ...times } = options, own = bytes(key, "key");
+    const { signal, value = "", ...times } = options, own = bytes(key, "key"), body = bytes(value, "value");
+    if (typeof options !== "object") throw wrong("options", "an object", options);
     fields(times, "ttl wait");
     const ttl = milliseconds(times.ttl ?? 15_000, "ttl"), wait = milliseconds(times.wait ?? 0, "wait");
     if (ttl === 0) throw wrong("ttl", "a time above 0", ttl);
     for (const age = stopwatch(); ;) {
-      let sent = stopwatch();
-      const waited = age(), turn = wait > waited ? { wait: Math.min(wait - waited, 30_000), waited } : {}; // waited keeps the place in line
+      let sent = stopwatch(), version: bigint | undefined;
+      const waited = age(); // keeps the place in line
+      const turn = wait > waited ? { wait: durationText(Math.min(wait - waited, 30_000)), waited: durationText(waited) } : {};
+      const put = { ttl: durationText(ttl), ifAbsent: true, idempotencyKey: randomKey(), ...turn };
       try {
-        const given = fields({ ttl, ifAbsent: true, ...turn }, "ttl ifAbsent wait waited");
-        const version = versionOf((await this.writeKey("PUT", own, given, { body: bytes(value, "value"), signal })).response);
+        version = versionOf((await this.writeKey("PUT", own, put, { body, signal })).response);
         if (sent() > ttl / 3) { // the lock began at some time since; renew it to know when it ends
           sent = stopwatch();
-          await this.touch(own, ttl, { ifMatch: version, signal });
+          await this.writeKey("POST", own, { op: "touch", ttl: put.ttl, ifMatch: `${version}` }, { timeout: ttl, signal });
         }
+        signal?.throwIfAborted();
         return new Lock(this, own, version, ttl, sent);
       } catch (error) {
+        if (version || error instanceof OutcomeUnknown) void this.abandon(own, put, body);
         if (!(error instanceof ConditionFailed) || age() >= wait) throw error;
       }
     }
@@ -265,36 +306,24 @@ export class Client {
     let after: string | undefined;
     do {
       const page = await this.read<Leases>(target(`${keyspacePath(keyspace)}/leases`, { after }), options);
-      yield* page.leases.map(({ id, ttl, expires, keys }) => ({ id: BigInt(id), ttl: milliseconds(ttl, "ttl"), expires: new Date(expires), keys }));
+      yield* page.leases.map(({ id, ttl, expires, keys }) =>
+        serializable({ id: BigInt(id), ttl: milliseconds(ttl, "ttl"), expires: new Date(expires), keys }));
       after = page.next;
     } while (after);
   }
 
-  /** @internal */
-  private async decideOnce(decide: Decide, options: CallOptions): Promise<TxnResult> {
-    const reads = new Map<string, Promise<Item | undefined>>(), guards: Guard[] = [];
-    const read = async (key: Uint8Array): Promise<Item | undefined> => {
-      const item = await this.get(key, options).catch((error: unknown) => {
-        if (error instanceof NotFound) return undefined;
-        throw error;
-      });
-      guards.push(item ? { key, version: item.version } : { key, exists: false });
-      return item;
-    };
-    let then: Op[];
+  /**
+   * @internal Releases a lock that a put may have taken. It repeats the put without its wait: the response has the
+   * lock's version, or is a refusal that also holds for a copy of the put that arrives later.
+   */
+  private async abandon(key: Uint8Array, put: Fields, body: Uint8Array): Promise<void> {
     try {
-      const ops = await decide(key => { // a key that is read again is the same
-        const own = bytes(key, "key"), name = base64(own);
-        if (!reads.has(name)) reads.set(name, read(own));
-        return reads.get(name) as Promise<Item | undefined>;
-      });
-      then = list(ops ?? [], "the result of decide");
-    } catch (error) {
-      if (guards.length > 1) await this.txn({ if: guards }, options); // the reads may be of different moments
-      throw error;
+      const headers = { "Quorate-Waited": put["wait"] };
+      const { response } = await this.writeKey("PUT", key, put, { body, headers, wait: 0, timeout: abandonTimeout });
+      await this.writeKey("DELETE", key, { ifMatch: `${versionOf(response)}` }, { timeout: abandonTimeout });
+    } catch {
+      return; // the lock is not ours, or it expires
     }
-    if (guards.length > 0) return this.txn({ if: guards, then }, options);
-    return then.length > 0 ? this.txn({ then }, options) : { succeeded: true, version: 0n, results: [] };
   }
 
   /** @internal */
@@ -303,9 +332,12 @@ export class Client {
   }
 
   /** @internal */
-  private async post<T>(to: string, document: unknown, options: WriteOptions): Promise<T> {
-    const request = { target: to, headers: jsonBody, body: JSON.stringify(document), signal: options.signal };
-    return parse((await this.write({ ...request, method: "POST" }, fields(options, writeNames)["idempotencyKey"])).body);
+  private async commit(body: string, { idempotencyKey, signal }: WriteOptions): Promise<TxnResult> {
+    const answer = await this.write({ method: "POST", target: "/v1/txn", headers: jsonBody, body, signal }, idempotencyKey);
+    const done = parse<{ succeeded: boolean; version?: string; results: Wire[] }>(answer.body);
+    const ran = (JSON.parse(body) as Record<string, { op: string }[]>)[done.succeeded ? "then" : "else"];
+    const results = done.results.map((wire, i) => resultOf(wire, ran?.[i]?.op));
+    return serializable({ succeeded: done.succeeded, version: BigInt(done.version ?? 0), results });
   }
 
   /** @internal */
@@ -319,18 +351,15 @@ export class Client {
     const { ifMatch, ifAbsent, contentType, idempotencyKey, ...query } = given;
     const headers = { "If-Match": ifMatch && `"${ifMatch}"`, "If-None-Match": ifAbsent ? "*" : undefined, "Content-Type": contentType };
     const wait = milliseconds(query["wait"] ?? 0, "wait");
-    return this.write({ ...more, method, target: keyTarget(key, query), headers, wait }, idempotencyKey);
+    return this.write({ wait, ...more, method, target: keyTarget(key, query), headers: { ...headers, ...more.headers } }, idempotencyKey);
   }
 
   /** @internal */
-  private write(request: Request, key: Fields[string] = base64(crypto.getRandomValues(new Uint8Array(18)))): Promise<Answer> {
+  private write(request: Request, key: Fields[string] = randomKey()): Promise<Answer> {
     const headers = { ...request.headers, "Idempotency-Key": key, "Quorate-Fence": this.fence };
     return this.session.call({ ...request, headers, writes: true });
   }
 }
-
-type Ops = Iterable<Op> | undefined | void;
-type Decide = (get: (key: Data) => Promise<Item | undefined>) => Ops | Promise<Ops>;
 
 function versionOf(response: Response): bigint {
   const version = response.headers.get("Quorate-Version");
@@ -362,7 +391,7 @@ export class Lock extends Client {
     super(client["session"].endpoints.all.map(endpoint => endpoint.url));
     [this.session, this.key, this.version] = [client["session"], key, version];
     this.fence = `${client.fence ? `${client.fence}, ` : ""}${percentEncode(key)}="${version}"`;
-    const touch = { op: "touch", ttl: duration(ttl, "ttl") };
+    const touch = { op: "touch", ttl: durationText(ttl) };
     this.renewal = new Renewal(ttl, renewed, (timeout, signal) => this.writeKey("POST", key, touch, { timeout, signal }), () => this.lost());
     this.signal = this.renewal.signal;
     this.remove = () => client.writeKey("DELETE", key, { ifMatch: `${version}` }, { timeout: ttl });

@@ -1,4 +1,5 @@
 import { errorOf, QuorateError } from "./errors.js";
+import { addressesOf } from "./platform.js";
 import { Deadline } from "./time.js";
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
@@ -11,10 +12,13 @@ export class Endpoint {
   readonly url: string;
   /** After a failure, other nodes are preferred until this time. */
   asideUntil = 0;
+  /** How many idle connections fetch may have to the node. */
+  idle = 0;
   /** The id of the cluster that the node named last. */
   cluster: string | undefined;
 
-  constructor(address: string) {
+  /** name is the given endpoint of whose host this is one address. */
+  constructor(address: string, readonly name?: Endpoint) {
     const text = `${address}`.trim(), full = text.includes("://") ? text : `http://${text}`;
     if (typeof address !== "string" || !/^https?:\/\/[^/?#@\s]+\/?$/i.test(full)) {
       throw new TypeError(`endpoint "${text}": want http(s)://host:port`);
@@ -29,15 +33,16 @@ export class Endpoint {
 
 /** The nodes of a client, and the cluster that they belong to. */
 export class Endpoints {
-  readonly all: Endpoint[];
+  all: Endpoint[];
   cluster: string | undefined;
   /** Describes the endpoints that belong to different clusters, if there are any. */
   private mixed = "";
   private surveyDue: number;
   private surveying: Promise<void> | undefined;
   private adopted = -Infinity;
+  private readonly resolving = new Set<Endpoint>();
 
-  constructor(addresses: Iterable<string>, readonly fetch: Fetch) {
+  constructor(addresses: Iterable<string>, readonly fetch: Fetch, private readonly resolves: boolean) {
     this.all = Array.from(addresses, address => new Endpoint(address));
     if (this.all.length === 0) throw new TypeError("no endpoints");
     this.surveyDue = this.all.length > 1 ? 0 : Infinity;
@@ -45,10 +50,52 @@ export class Endpoints {
 
   /** Returns a random endpoint that works, or else the one that failed first. */
   pick(failed: Endpoint | undefined): Endpoint {
-    const now = performance.now(), others = this.all.filter(each => each !== failed || this.all.length === 1);
+    const now = performance.now(), candidates = this.all.filter(each => each !== failed || this.all.length === 1);
+    // A name may lead to its failed address again.
+    const others = candidates.filter(name => !candidates.some(each => each.name === name && each.asideUntil <= now));
     const first = Math.min(...others.map(each => Math.max(each.asideUntil, now)));
     const best = others.filter(each => each.asideUntil <= first);
     return best[Math.floor(Math.random() * best.length)] as Endpoint;
+  }
+
+  /**
+   * Adds the addresses of an endpoint's name as endpoints, because fetch keeps to the first that accepts a connection.
+   * An address must respond as a node without the name: a proxy or a certificate may need that. It ends when one has.
+   */
+  async resolve(failed: Endpoint): Promise<void> {
+    const name = failed.name ?? failed;
+    if (!this.resolves || this.resolving.has(name)) return;
+    this.resolving.add(name);
+    const urls = await addressesOf(name.url).catch(() => undefined); // the known addresses may still work
+    if (urls) this.all = this.all.filter(each => each.name !== name || urls.includes(each.url));
+    const probes = (urls ?? []).filter(url => !this.all.some(each => each.url === url)).map(async url => {
+      const cluster = await this.probe(url);
+      if (cluster && cluster === (this.cluster ?? cluster)) this.all.push(new Endpoint(url, name));
+    });
+    void Promise.allSettled(probes).then(() => this.resolving.delete(name));
+    await Promise.any(probes).catch(() => undefined);
+  }
+
+  /**
+   * Keeps retries off idle connections that a NAT has forgotten. fetch cannot be told to close them, so a probe
+   * occupies each, and closes it by giving up.
+   */
+  probeIdle(): void {
+    for (const endpoint of this.all) {
+      for (; endpoint.idle > 0; endpoint.idle--) void this.probe(endpoint.url).catch(() => undefined);
+    }
+  }
+
+  /** Returns the cluster that a server names. */
+  private async probe(url: string): Promise<string | null> {
+    const deadline = new Deadline(1000);
+    try {
+      const response = await this.fetch(`${url}/livez`, { ...plainRequest, signal: deadline.signal });
+      await response.arrayBuffer();
+      return response.headers.get("Quorate-Cluster");
+    } finally {
+      deadline.end();
+    }
   }
 
   /** Records the cluster that a response names. */

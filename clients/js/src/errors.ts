@@ -1,3 +1,5 @@
+import { plain } from "./json.js";
+
 /** What became of a write. */
 export type Outcome = "applied" | "not-applied" | "unknown";
 
@@ -34,6 +36,8 @@ export class QuorateError extends Error {
   readonly retryAfter: number;
   /** The request's id, as in the node's log and `quorate slow`; undefined if no response came. */
   readonly requestId: string | undefined;
+  /** Of a write: pass it to the same call to apply the write once. */
+  idempotencyKey: string | undefined;
 
   /** @internal */
   constructor(problem: Problem) {
@@ -45,13 +49,16 @@ export class QuorateError extends Error {
     this.retryAfter = problem.retryAfter ?? 0;
     this.requestId = problem.request_id;
   }
+
+  toJSON(): Record<string, unknown> {
+    return { ...plain(this), message: this.message };
+  }
 }
 
 /** The write may have been applied. Read the key, or repeat the call with this idempotencyKey. */
 export class OutcomeUnknown extends QuorateError {
   override readonly name: string = "OutcomeUnknown";
   declare readonly outcome: "unknown";
-  idempotencyKey: string | undefined;
 }
 
 /** The call had no effect, and never will. */
@@ -117,4 +124,11 @@ export function errorOf(problem: Problem): QuorateError {
 export function unanswered(writes: boolean, details: Omit<Problem, "code">): QuorateError {
   const problem = { ...details, retryable: true };
   return errorOf(writes ? { ...problem, code: "outcome_unknown", outcome: "unknown" } : { ...problem, code: "timeout" });
+}
+
+/** @internal Returns the error of a write of which an earlier attempt may have been applied. */
+export function inDoubt(last: QuorateError | undefined): QuorateError {
+  if (last?.outcome === "unknown") return last;
+  const detail = `an earlier attempt may have been applied; the last: ${last?.message}`;
+  return unanswered(true, { detail, cause: last, request_id: last?.requestId });
 }

@@ -7,9 +7,14 @@ export type Duration = number | string;
 /** A version, or its decimal text. A number cannot hold one. */
 export type Version = bigint | string;
 
+export type TokenSource = () => string | null | undefined | Promise<string | null | undefined>;
+
 export interface ClientOptions {
-  /** A token, or a function that returns the current one. It is called each second, and after a refusal. */
-  token?: string | (() => string | Promise<string>) | undefined;
+  /**
+   * A token, or a function that returns the current one. It is called each second, and after a refusal. While it
+   * returns none, requests have no token; if it throws, so does the call.
+   */
+  token?: string | TokenSource | undefined;
   /** In Node.js: a file with the token, which is read again like a function. */
   tokenFile?: string | undefined;
   /** The limit for each call, retries included. The default is 10 seconds. */
@@ -83,6 +88,7 @@ export interface Listing extends Range {
   limit?: number | undefined;
   reverse?: boolean | undefined;
   keysOnly?: boolean | undefined;
+  /** For pages and query: keys that contain it after the prefix are folded into commonPrefixes. */
   delimiter?: Data | undefined;
 }
 
@@ -131,6 +137,7 @@ export interface KeyspaceOptions extends CallOptions {
 /** An operation of a transaction or a batch. Batches have no get. */
 export type Op =
   | ({ op: "put"; key: Data; value: Data } & PutFields)
+  | ({ op: "put"; key: Data; json: unknown } & PutFields)
   | ({ op: "add"; key: Data; delta: bigint | number; ifAbsent?: boolean } & IfMatch & Expiry)
   | ({ op: "touch"; key: Data; ttl: Duration } & IfMatch)
   | ({ op: "delete"; key: Data } & IfMatch)

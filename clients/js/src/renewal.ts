@@ -34,7 +34,8 @@ export class Renewal {
         this.age = sent;
         pause = this.ttl / 3 - sent();
       } catch (error) {
-        if (!(error instanceof QuorateError) || (!error.retryable && error.status < 500)) throw error;
+        // An error of another kind is from the token's source, which may recover.
+        if (error instanceof QuorateError && !error.retryable && error.status < 500) throw error;
         pause = Math.min(this.ttl / 10, 1000, expired ? this.ttl - this.age() : Infinity);
       }
     }

@@ -1,4 +1,5 @@
 import { errorOf, Problem, QuorateError } from "./errors.js";
+import { plain, serializable, strictDecoder } from "./json.js";
 
 /** @internal An item, a change or the result of an operation, as the HTTP API has it. */
 export interface Wire extends Partial<Problem> {
@@ -79,6 +80,16 @@ export class Item {
   /** The value, decoded as UTF-8. */
   get text(): string {
     return decoder.decode(this.value);
+  }
+
+  /** Returns the value, decoded as JSON. */
+  json<T = unknown>(): T {
+    return JSON.parse(strictDecoder.decode(this.value)) as T;
+  }
+
+  /** For JSON.stringify: bigints become decimal text, and bytes that are not UTF-8 keyBase64 or valueBase64. */
+  toJSON(): Record<string, unknown> {
+    return plain(this);
   }
 }
 
@@ -170,29 +181,29 @@ export interface WireKeyspace extends Pick<Keyspace, "name" | "stage" | "history
 /** @internal */
 export function keyspaceOf(wire: WireKeyspace): Keyspace {
   const { name, stage, history, usage } = wire;
-  return {
+  return serializable({
     name, stage, history, prefix: bytesOf(wire.prefix, wire.prefix_b64), quotaBytes: wire.quota_bytes, defaultTtl: wire.default_ttl,
-    usage: usage && {
+    usage: usage && serializable({
       revision: BigInt(usage.revision), compactedRevision: BigInt(usage.compacted_revision), bytes: usage.bytes, leases: usage.leases,
-    },
-  };
+    }),
+  });
 }
 
 /** @internal */
 export function pageOf(wire: WirePage): Page {
   const binary = (wire.common_prefixes_b64 ?? []).map(b64 => bytesOf(undefined, b64));
   const commonPrefixes = [...wire.common_prefixes.map(text => encoder.encode(text)), ...binary];
-  return { items: wire.items.map(item => new Item(item)), commonPrefixes, next: wire.next };
+  return serializable({ items: wire.items.map(item => new Item(item)), commonPrefixes, next: wire.next });
 }
 
 /** @internal */
 export function resultOf(wire: Wire, op: unknown): OpResult {
-  return {
+  return serializable({
     version: bigintOf(wire.version), created: wire.created ?? false, deleted: Boolean(wire.deleted),
     expires: wire.expires ? new Date(wire.expires) : undefined,
     value: op === "add" ? bigintOf(wire.value) : undefined,
     item: op === "get" && wire.found ? new Item(wire) : undefined,
-  };
+  });
 }
 
 /** @internal */

@@ -1,13 +1,16 @@
 import { wrong } from "./arguments.js";
+import { TokenSource } from "./options.js";
+import { readFile } from "./platform.js";
+import { stopwatch } from "./time.js";
 
 /** A fixed token, or the latest one that a function has returned. */
 export class Token {
   private value: string | undefined;
   private readAt = -Infinity;
   private reading: Promise<void> | undefined;
-  private readonly source: (() => string | Promise<string>) | undefined;
+  private readonly source: TokenSource | undefined;
 
-  constructor(token: string | (() => string | Promise<string>) | undefined) {
+  constructor(token: string | TokenSource | undefined) {
     if (typeof token === "function") this.source = token;
     else if (token !== undefined) this.value = bearer(token);
   }
@@ -21,12 +24,8 @@ export class Token {
     return this.value;
   }
 
-  private async read(source: () => string | Promise<string>): Promise<void> {
-    try {
-      this.value = bearer(await source()) ?? this.value;
-    } catch (error) {
-      if (this.value === undefined) throw error; // otherwise the token's file may be in the middle of a change
-    }
+  private async read(source: TokenSource): Promise<void> {
+    this.value = bearer(await source() ?? "");
     this.readAt = performance.now();
   }
 }
@@ -36,11 +35,18 @@ function bearer(token: unknown): string | undefined {
   return token.trim() ? `Bearer ${token.trim()}` : undefined;
 }
 
-/** Reads a file in Node.js. The module's name is a variable, so that bundlers for browsers leave it alone. */
-export async function readFile(path: string): Promise<string> {
-  const name = "node:fs/promises";
-  const fs = await import(/* webpackIgnore: true */ /* @vite-ignore */ name) as {
-    readFile(path: string, encoding: string): Promise<string>;
+/** How long a token's file may be missing or empty, while it is replaced. */
+const fileGrace = 2000;
+
+export function tokenOfFile(path: string): TokenSource {
+  let last: { token: string; age: () => number } | undefined;
+  return async () => {
+    try {
+      const token = await readFile(path);
+      if (bearer(token)) last = { token, age: stopwatch() };
+    } catch (error) {
+      if (!last) throw error;
+    }
+    return last && last.age() < fileGrace ? last.token : undefined;
   };
-  return fs.readFile(path, "utf8");
 }

@@ -1,13 +1,17 @@
-import { base64, fields, target } from "./arguments.js";
+import { fields, target } from "./arguments.js";
 import { errorOf, Unavailable } from "./errors.js";
+import { base64, serializable } from "./json.js";
 import { WatchOptions } from "./options.js";
 import { Change, Changes, parse, Wire } from "./results.js";
 import { Answer, Session } from "./session.js";
 import { spread } from "./budget.js";
 import { sleep } from "./time.js";
 
-/** After this long without a byte, the watch goes to another node. Nodes send a mark every 5 seconds. */
-const silenceMax = 15_000;
+/**
+ * After this long without a byte, the watch goes to another node. Nodes send a mark every 5 to 6 seconds, but may
+ * need longer for a page of the state.
+ */
+const silenceMax = 7000, stateSilenceMax = 15_000;
 
 export async function* watch(session: Session, options: WatchOptions): AsyncGenerator<Changes, void, undefined> {
   const { cluster: given, ...query } = fields(options, "key prefix start end since cluster initial keysOnly touches events signal");
@@ -21,23 +25,29 @@ export async function* watch(session: Session, options: WatchOptions): AsyncGene
     try {
       const headers = { "Accept": "application/x-ndjson", "Quorate-Cluster": query["since"] && cluster };
       const answer = await session.call({ method: "GET", target: target("/v1/watch", query), headers, signal, stream: true });
-      for await (const { changes, version, waiting, state } of groups(answer)) {
+      const stream = { ...answer, silenceMax, silent: false };
+      for await (const { changes, version, waiting, state } of groups(stream)) {
+        if (answer.authorized && await session.loggedOut(signal)) break; // the next request reports the refusal
         signal?.throwIfAborted();
         cluster = answer.response.headers.get("Quorate-Cluster") ?? cluster;
         query["since"] = `${version}`;
         last = { changes: query["initial"] ? reconcile(known, changes, state, version) : changes, version, cluster, waiting };
-        yield last;
+        yield serializable(last);
         if (!waiting) {
           pause = 25;
-        } else if (session.endpoints.all.length > 1) { // the node may be cut off
-          answer.endpoint.setAside(5000);
-          break;
+          continue;
         }
+        await session.avoid(answer.endpoint, 5000, 1000, signal); // the node may be cut off
+        if (session.endpoints.all.length > 1) break;
+      }
+      if (stream.silent && !signal?.aborted) {
+        await session.avoid(answer.endpoint, 10_000, 1000, signal);
+        if (last) yield serializable({ ...last, changes: [], waiting: `no answer from ${answer.endpoint.url}` });
       }
     } catch (error) {
       if (!(error instanceof Unavailable) || !last) throw error;
       retryAfter = error.retryAfter;
-      yield { ...last, changes: [], waiting: error.message };
+      yield serializable({ ...last, changes: [], waiting: error.message });
     }
     await sleep(Math.max(pause * (0.5 + Math.random() / 2), spread(retryAfter)), signal);
   }
@@ -57,19 +67,26 @@ function reconcile(known: Set<string>, changes: Change[], state: boolean, versio
   return [...deletes, ...changes];
 }
 
+interface Stream extends Answer {
+  silenceMax: number;
+  /** Whether it has ended because the node sent nothing. */
+  silent: boolean;
+}
+
 interface Group extends Omit<Changes, "cluster"> {
   state: boolean;
 }
 
 /** Yields whole transactions and whole states. If the stream breaks inside one, the next stream has all of it again. */
-async function* groups(answer: Answer): AsyncGenerator<Group, void, undefined> {
+async function* groups(stream: Stream): AsyncGenerator<Group, void, undefined> {
   let changes: Change[] = [];
-  for await (const line of lines(answer)) {
+  for await (const line of lines(stream)) {
     const event = parse<Wire>(line);
+    stream.silenceMax = event.type === "snapshot" || event.initial ? stateSilenceMax : silenceMax;
     if (event.error) {
       const error = errorOf(event.error);
       if (!error.retryable && error.code !== "unauthenticated") throw error;
-      answer.endpoint.setAside(2000);
+      stream.endpoint.setAside(2000);
       return; // the next request has the current token, or reports the refusal
     }
     if (event.type === "snapshot") {
@@ -84,13 +101,15 @@ async function* groups(answer: Answer): AsyncGenerator<Group, void, undefined> {
 }
 
 /** Yields the complete lines of a stream, until it ends or breaks. */
-async function* lines({ response, deadline, endpoint }: Answer): AsyncGenerator<string, void, undefined> {
+async function* lines(stream: Stream): AsyncGenerator<string, void, undefined> {
+  const { response, deadline, endpoint } = stream;
   const reader = response.body?.getReader(), decoder = new TextDecoder();
   try {
     for (let rest = ""; ;) {
-      deadline.reset(silenceMax);
+      deadline.reset(stream.silenceMax);
       const chunk = await reader?.read().catch(() => endpoint.setAside(2000));
       deadline.reset(); // the caller may be slow
+      stream.silent = deadline.signal.aborted;
       if (!chunk || chunk.done) return;
       const parts = decoder.decode(chunk.value, { stream: true }).split("\n");
       parts[0] = rest + parts[0];

@@ -104,3 +104,28 @@ test("a token is needed, and never shown", async () => {
   assert.doesNotMatch(inspect(db, { depth: null }), /qrt_/);
   assert.throws(() => new Client("h:1", { token: "qrt_secret\nmore" }), error => !error.message.includes("secret"));
 });
+
+test("JSON.stringify accepts results", async () => {
+  const copy = result => JSON.parse(JSON.stringify(result));
+  const done = await db.txn({ then: [{ op: "put", key: "json/a/1", value: new Uint8Array([255]) }, { op: "add", key: "json/n", delta: 1 }] });
+  const version = `${done.version}`;
+  assert.deepEqual([copy(done).version, copy(done).results[1].value], [version, "1"]);
+  const { gets, ranges } = copy(await db.query(["json/a/1"], [{ prefix: "json/", delimiter: "/" }]));
+  assert.deepEqual([gets, ranges[0].commonPrefixes], [[{ key: "json/a/1", valueBase64: "/w==", version }], ["json/a/"]]);
+  assert.equal(copy(await db.batch([{ op: "put", key: "json/n", json: 1, ifAbsent: true }]))[0].version, version);
+  for await (const result of db.watch({ key: "json/n", initial: true })) {
+    assert.equal(copy(result).changes[0].value, "1");
+    break;
+  }
+});
+
+test("transact commits no decision that was made without a read", async () => {
+  await db.putJSON("raced", 100);
+  const impatient = async get => {
+    const item = await Promise.race([get("raced"), undefined]);
+    return [{ op: "put", key: "raced", json: (item ? item.json() : 0) + 10 }];
+  };
+  for (let i = 0; i < 2; i++) await db.transact(impatient, { idempotencyKey: "once" });
+  await assert.rejects(new Client().transact(impatient, { idempotencyKey: "once" }), { name: "OutcomeUnknown" });
+  assert.equal(await db.getJSON("raced"), 110);
+});

@@ -1,5 +1,6 @@
 // Tests with a scripted fetch. They need no cluster.
 import assert from "node:assert/strict";
+import dns from "node:dns/promises";
 import { getEventListeners, once } from "node:events";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -43,6 +44,8 @@ test("a missing or misspelt condition sends nothing", async () => {
     () => db.put("k", "v", { ifMatch: 7 }), () => db.put("k", "v", { ifMatch: 0n }), () => db.add("n", 2 ** 53),
     () => db.txn({ if: [], then: [] }), () => db.txn({ if_: [], then: [] }), () => db.touch("k", "1"), () => db.touch("k"),
     () => db.deleteRange({ prefix: [] }), () => db.deleteRange({ start: "" }), () => db.dropKeyspace(".."), () => db.query("abc"),
+    () => db.add("n", undefined), () => db.scan({ delimiter: "/" }).next(), () => db.lock("k", 60),
+    () => db.putJSON("k", undefined), () => db.putJSON("k", { n: NaN }), () => db.putJSON("k", new Map()),
   ];
   for (const empty of [undefined, null, ""]) {
     calls.push(
@@ -157,4 +160,53 @@ test("an error repeats the request id", async () => {
   const fetch = async () => new Response(JSON.stringify(problem), { status: 500 });
   await assert.rejects(new Client(["http://127.0.0.1:1"], { fetch }).get("k"),
     { requestId: problem.request_id, message: `corrupt: damaged [request ${problem.request_id}]` });
+});
+
+test("the token is dropped when its function returns none", async () => {
+  for (const none of ["", null, undefined]) {
+    let token = "t1";
+    const { db, sent } = scripted([() => refuse(401, "unauthenticated", token = none)], { token: () => token });
+    await assert.rejects(db.put("k", "v"), Denied);
+    assert.deepEqual(sent("Authorization"), ["Bearer t1", null]);
+  }
+});
+
+test("calls queue, and those that abort there take no turn with them", async () => {
+  let running = 0, most = 0;
+  const { db, requests } = scripted([async () => {
+    most = Math.max(most, ++running);
+    await sleep(1);
+    running--;
+    return ok();
+  }]);
+  const controllers = Array.from({ length: 600 }, () => new AbortController());
+  const calls = controllers.map(({ signal }) => db.put("k", "v", { signal }));
+  for (const controller of controllers.slice(200, 400)) controller.abort();
+  await Promise.allSettled(calls);
+  assert.deepEqual([most, requests.length], [128, 400]);
+});
+
+test("queued writes are not applied if the cluster is silent", async () => {
+  const { db } = scripted([hang], { timeout: "300ms" });
+  const outcomes = await Promise.all(Array.from({ length: 1000 }, () => db.put("k", "v").catch(error => error.outcome)));
+  assert.equal(outcomes[999], "not-applied");
+});
+
+test("an aborted lock is released", async () => {
+  const controller = new AbortController(), { db, sent } = scripted([() => lose(controller.abort()), ok()]);
+  await assert.rejects(db.lock("k", { signal: controller.signal }), OutcomeUnknown);
+  await eventually(() => sent("If-Match").includes('"7"'));
+});
+
+test("the addresses of a name take over when it fails", async ({ mock }) => {
+  mock.method(dns, "lookup", async () => [{ address: "127.0.0.2" }, { address: "127.0.0.3" }]);
+  const headers = { "Quorate-Version": "7", "Quorate-Cluster": "c1" };
+  mock.method(globalThis, "fetch", async url => (url.startsWith("http://127.0.0.3:7/") ? new Response("", { headers }) : lose()));
+  assert.equal(await new Client("db.test:7").put("k", "v"), 7n);
+});
+
+test("a number that looks like seconds gets one warning", async ({ mock }) => {
+  const warn = mock.method(console, "warn", () => undefined), { db } = scripted([ok()]);
+  for (const maxStaleness of ["60ms", 60e3, 60, 30]) await db.get("k", { maxStaleness });
+  assert.deepEqual(warn.mock.calls.map(call => /60 milliseconds/.test(call.arguments[0])), [true]);
 });
