@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # release.sh VERSION: builds the archives, packages and checksums of a release. It needs GNU tar,
-# npm and tsc.
+# npm, tsc and Python.
 #
 #   PLATFORMS  which to build: linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 #   DIST       where to put them: dist
@@ -69,12 +69,23 @@ say "the JavaScript client"
 mkdir "$work/js"
 cp -R LICENSE clients/js/{package.json,tsconfig.json,src} "$work/js"
 cp docs/javascript-client.md "$work/js/README.md"
+# Both npm and pip read 1.2.0-rc1+3.gabc, which has at most one plus sign.
+client_version=$(sed 's/~/-/; s/+/./2g' <<<"$PACKAGE_VERSION")
+sed -i -E "s/^(  \"version\": )\".*\"/\1\"$client_version\"/" "$work/js/package.json"
 (cd "$work/js" && npm pack --offline --no-update-notifier --loglevel=warn >&2)
 mv "$work"/js/*.tgz "$work/out/quorate_${version#v}_js.tgz"
 
-(cd "$work/out" && sha256sum quorate_* >SHA256SUMS)
+say "the Python client"
+cp -R clients/python "$work/python"
+cp LICENSE "$work/python"
+# A wheel's version has no hyphen. A label that pip does not know as a pre-release becomes a local version.
+wheel_version=$(sed -E 's/-((a|alpha|b|beta|rc|dev)\.?[0-9]*(\+|$))/\1/; s/-/+/; s/\+/./2g' <<<"$client_version")
+sed -i "s/^__version__ = .*/__version__ = \"$wheel_version\"/" "$work/python/quorate.py"
+(cd "$work/python" && python3 -B -c 'import build_backend; build_backend.build_wheel("../out")')
+
+(cd "$work/out" && sha256sum quorate[_-]* >SHA256SUMS)
 mkdir -p "$DIST"
-rm -f "$DIST"/quorate_*.{tar.gz,tgz,deb,rpm}
+rm -f "$DIST"/quorate_*.{tar.gz,tgz,deb,rpm} "$DIST"/quorate-*.whl
 mv "$work"/out/* "$DIST"
 say "$DIST"
 ls "$DIST"

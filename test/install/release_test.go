@@ -21,7 +21,7 @@ const version = "v1.2.3-rc1"
 
 // TestRelease builds the release of this platform, and uses each of its files.
 func TestRelease(t *testing.T) {
-	need(t, "make", "dpkg", "npm", "tsc")
+	need(t, "make", "dpkg", "npm", "tsc", "python3")
 	dist, err := os.MkdirTemp("", "quorate-release-") // unlike t.TempDir, other users can be let in
 	check(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dist) })
@@ -37,6 +37,11 @@ func TestRelease(t *testing.T) {
 	})
 	t.Run("javascript", func(t *testing.T) {
 		contains(t, sh.run(t, "tar", "-tf", "quorate_1.2.3-rc1_js.tgz"), "package/dist/index.js\n", "package/dist/index.d.ts\n", "package/LICENSE\n")
+		contains(t, sh.run(t, "tar", "-xOf", "quorate_1.2.3-rc1_js.tgz", "package/package.json"), `"version": "1.2.3-rc1"`)
+	})
+	t.Run("python", func(t *testing.T) {
+		const program = "import sys; sys.path.insert(0, sys.argv[1]); import quorate; print(quorate.__version__)"
+		contains(t, sh.run(t, "python3", "-c", program, "quorate-1.2.3rc1-py3-none-any.whl"), "1.2.3rc1")
 	})
 	t.Run("rpm", func(t *testing.T) {
 		need(t, "rpm")
