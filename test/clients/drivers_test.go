@@ -4,22 +4,17 @@ package clients
 
 import (
 	"bufio"
-	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/internal/testing/sample"
-	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/test/harness"
 )
 
@@ -94,106 +89,4 @@ func javaDriver(t *testing.T) driver {
 	const quick = "-XX:TieredStopAtLevel=1"
 	mustRun(t, command(t, dir, "javac", "-J"+quick, "-Xlint:all", "-Werror", "-d", ".", "Quorate.java", filepath.Join(harness.Root(t), "clients/suite/Driver.java")))
 	return startDriver(t, dir, "java", quick, "-cp", ".", "Driver")
-}
-
-// goCalls makes calls with the Go client.
-type goCalls struct {
-	db   *client.Client
-	lock *client.Lock
-}
-
-func goDriver(t *testing.T) driver {
-	g := &goCalls{}
-	t.Cleanup(g.close)
-	return func(t *testing.T, call []string) []string {
-		ctx, cancel := context.WithTimeout(t.Context(), harness.WaitMax)
-		defer cancel()
-		results, err := g.call(ctx, call[0], call[1:])
-		if failure, ok := errors.AsType[*client.Error](err); ok {
-			if failure.Outcome == kv.OutcomeUnknown {
-				return []string{"error", string(failure.Code), "unknown"}
-			}
-			return []string{"error", string(failure.Code), "not-applied"}
-		}
-		check(t, err)
-		words := []string{"ok"}
-		for _, result := range results {
-			words = append(words, fmt.Sprint(result))
-		}
-		return words
-	}
-}
-
-func (g *goCalls) close() {
-	if g.db != nil {
-		g.db.Close()
-	}
-}
-
-func (g *goCalls) call(ctx context.Context, name string, args []string) (results []any, err error) {
-	number := func(i int) (n int64) {
-		if i < len(args) {
-			n, _ = strconv.ParseInt(args[i], 10, 64) // a wrong number fails the case
-		}
-		return n
-	}
-	switch name {
-	case "connect":
-		g.close()
-		g.db, err = client.New(client.Config{Endpoints: args[1:], EndpointsOnly: true, Timeout: time.Duration(number(0)) * time.Millisecond})
-		return nil, err
-	case "get":
-		item, err := g.db.Get(ctx, args[0], client.ReadOptions{})
-		return []any{string(item.Value), item.Version}, err
-	case "locked-put":
-		ctx = client.WithFence(ctx, client.Fence(g.lock.Context()))
-		fallthrough
-	case "put":
-		done, err := g.db.Put(ctx, args[0], []byte(args[1]), client.PutOptions{IfMatch: kv.Version(number(2))})
-		return []any{done.Version}, err
-	case "add":
-		done, err := g.db.Add(ctx, args[0], number(1), client.AddOptions{})
-		return []any{done.Value}, err
-	case "create":
-		var txn client.Txn
-		for _, key := range args {
-			op := client.PutOp(key, []byte("v"))
-			op.IfAbsent = true
-			txn.Then = append(txn.Then, op)
-		}
-		done, err := g.db.Txn(ctx, txn)
-		return []any{done.Version}, err
-	case "scan":
-		for item, err := range g.db.Scan(ctx, client.Range{Prefix: args[0], PageItems: 2}) {
-			if err != nil {
-				return nil, err
-			}
-			results = append(results, item.Key, item.Version)
-		}
-		return results, nil
-	case "lock":
-		if g.lock, err = g.db.Lock(ctx, args[0], client.LockOptions{TTL: time.Hour}); err != nil {
-			return nil, err
-		}
-		return []any{g.lock.Version()}, nil
-	}
-	return g.watch(ctx, client.Watch{Prefix: args[0], Since: kv.Version(number(1)), Initial: name == "state"}, int(number(2)))
-}
-
-// watch returns the state, or else count changes.
-func (g *goCalls) watch(ctx context.Context, w client.Watch, count int) (results []any, _ error) {
-	for event, err := range g.db.Watch(ctx, w) {
-		switch {
-		case err != nil:
-			return nil, err
-		case event.Type == client.EventSnapshot:
-			results = nil
-		case event.Type == client.EventPut:
-			results = append(results, event.Key, event.Version)
-		}
-		if event.Type == client.EventSynced || !w.Initial && len(results) == 2*count {
-			break
-		}
-	}
-	return results, nil
 }

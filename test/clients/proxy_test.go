@@ -5,6 +5,7 @@ package clients
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
 	"log"
@@ -15,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -24,15 +26,18 @@ type proxies struct {
 	t    *testing.T
 	urls []string
 
-	mu       sync.Mutex
-	step     step
-	faults   int         // requests that have met step.Fault
-	arrivals []time.Time // of the step's requests
-	hung     *url.URL    // the node whose proxy no longer responds
+	mu        sync.Mutex
+	step      step
+	faults    int             // requests that have met step.Fault
+	arrivals  []time.Time     // of the step's requests
+	hung      *url.URL        // the node whose proxy no longer responds
+	forgotten map[string]bool // of each connection so far, by the client's address
+
+	sawHeader atomic.Bool // step.Header
 }
 
 func startProxies(t *testing.T, nodes []string) *proxies {
-	p := &proxies{t: t}
+	p := &proxies{t: t, forgotten: map[string]bool{}}
 	for _, node := range nodes {
 		target, err := url.Parse(node)
 		check(t, err)
@@ -47,6 +52,13 @@ func (p *proxies) plan(s step) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.step, p.faults, p.arrivals = s, 0, nil
+	p.sawHeader.Store(false)
+	if s.Fault == "forget" { // the connections so far carry nothing any more
+		p.faults = 1
+		for address := range p.forgotten {
+			p.forgotten[address] = true
+		}
+	}
 }
 
 func (p *proxies) seen() (faults int, arrivals []time.Time) {
@@ -59,6 +71,10 @@ func (p *proxies) seen() (faults int, arrivals []time.Time) {
 func (p *proxies) next(r *http.Request, node *url.URL) (fault, after string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.forgotten[r.RemoteAddr] {
+		return "silence", ""
+	}
+	p.forgotten[r.RemoteAddr] = false
 	if p.hung == node {
 		return "hang", ""
 	}
@@ -66,8 +82,22 @@ func (p *proxies) next(r *http.Request, node *url.URL) (fault, after string) {
 		return "", ""
 	}
 	p.arrivals = append(p.arrivals, time.Now())
+	if r.Header.Get(p.step.Header) != "" {
+		p.sawHeader.Store(true)
+	}
+	if len(p.arrivals) <= p.step.Skip {
+		return "", ""
+	}
 	if p.step.Times >= 0 && p.faults >= max(p.step.Times, 1) {
-		return p.step.Then, ""
+		fault = p.step.Then
+		if p.step.ThenOnce {
+			p.step.Then = ""
+		}
+		return fault, ""
+	}
+	if p.step.Fault == "pause" && r.URL.Query().Has("wait") { // a client that polls meets it with its next request
+		p.faults, p.step.Then, p.step.ThenOnce = 1, "silence", true
+		return "", ""
 	}
 	if p.step.Fault == "hang" {
 		p.hung = node
@@ -95,6 +125,18 @@ func (p *proxies) misbehave(w http.ResponseWriter, r *http.Request, forward *htt
 	case "lose-response": // the node serves the request, and the connection breaks
 		forward.ServeHTTP(httptest.NewRecorder(), r)
 		panic(http.ErrAbortHandler)
+	case "lose-request":
+		panic(http.ErrAbortHandler)
+	case "silence":
+		_, _ = io.Copy(io.Discard, r.Body)
+		<-r.Context().Done()
+	case "pause": // a stream falls silent
+		defer func() { <-r.Context().Done() }()
+		p.misbehave(w, r, forward, "cut", after)
+	case "fail-last": // the node serves a batch, and its last result is replaced
+		p.replaceLast(w, r, forward, `{"status":504,"code":"outcome_unknown","outcome":"unknown","retryable":true}`)
+	case "refuse-last":
+		p.replaceLast(w, r, forward, `{"status":507,"code":"storage_full","outcome":"not-applied","retryable":false}`)
 	case "hang": // the node serves the request, and its proxy never responds again
 		forward.ServeHTTP(httptest.NewRecorder(), r)
 		<-r.Context().Done()
@@ -122,6 +164,18 @@ func (p *proxies) misbehave(w http.ResponseWriter, r *http.Request, forward *htt
 	default:
 		p.t.Errorf("unknown fault %q", fault)
 	}
+}
+
+func (p *proxies) replaceLast(w http.ResponseWriter, r *http.Request, forward http.Handler, result string) {
+	served := httptest.NewRecorder()
+	forward.ServeHTTP(served, r)
+	var body map[string][]json.RawMessage
+	if err := json.Unmarshal(served.Body.Bytes(), &body); err != nil {
+		p.t.Errorf("%v in %s", err, served.Body)
+		return
+	}
+	body["results"][len(body["results"])-1] = json.RawMessage(result)
+	_ = json.NewEncoder(w).Encode(body)
 }
 
 func refuse(w http.ResponseWriter, status int, code string, retryable bool) {

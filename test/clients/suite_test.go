@@ -37,7 +37,11 @@ type step struct {
 	Fault      string // what the proxies do with the call's first requests: see proxies.misbehave
 	Times      int    // for how many requests; 0 = one, -1 = all
 	Then       string // the fault of all later requests
-	After      string // of the fault cut: the text in the last object that the client gets
+	ThenOnce   bool   `json:"then_once"` // or only of the next one
+	Skip       int    // requests that pass before the fault
+	Most       int    // the most requests that the call may make; 0 = any number
+	Header     string // that one of the requests must have
+	After      string // of the faults cut and pause: the text in the last object that the client gets
 	PauseMs    int    `json:"pause_ms"` // the least time between the last faulty request and the next one
 	Repeat     int    // how often the call is made; 0 = once
 	Budget     bool   // the retries of these calls must fit the budget of docs/writing-a-client.md
@@ -122,6 +126,12 @@ func (r *run) step(s step) {
 	faults, arrivals := r.proxies.seen()
 	if s.Fault != "" && faults < max(s.Times, 1) {
 		r.t.Fatalf("%s: the fault %s met only %d requests", s.Call, s.Fault, faults)
+	}
+	if s.Most > 0 && len(arrivals) > s.Most {
+		r.t.Errorf("%s: %d requests, want at most %d", s.Call, len(arrivals), s.Most)
+	}
+	if s.Header != "" && !r.proxies.sawHeader.Load() {
+		r.t.Errorf("%s: no request had %s", s.Call, s.Header)
 	}
 	if least := time.Duration(s.PauseMs) * time.Millisecond; least > 0 {
 		if pause := arrivals[faults].Sub(arrivals[faults-1]); pause < least {
