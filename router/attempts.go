@@ -135,6 +135,9 @@ func (a *attempts) forward(ctx context.Context, d *kvpb.ShardDescriptor, node kv
 	p := a.r.pollLeader(ctx, d, node, a.timeout()+time.Duration(bytes/largeBytes)*time.Second)
 	err := attempt(p.ctx)
 	a.newLeader = p.stop() && err != nil
+	if p.polled && err == nil {
+		a.r.searches.postpone(kv.ShardID(d.Shard))
+	}
 	return err
 }
 

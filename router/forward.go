@@ -2,7 +2,6 @@ package router
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -65,8 +64,8 @@ func (r *Router) sendRead(ctx context.Context, to kv.NodeID, msg *routerpb.Forwa
 	if err != nil {
 		return nil, err
 	}
-	resp := &kvpb.ReadResponse{}
-	if err := proto.Unmarshal(answer, resp); err != nil {
+	resp, err := r.answers.decode(msg.Shard, answer)
+	if err != nil {
 		return nil, kv.Errorf(kv.CodeInternal, kv.OutcomeNone, "decode the answer of node %s to a read: %w", to, err)
 	}
 	return resp, nil
@@ -145,24 +144,12 @@ const fieldCommand = 4
 
 // decodeProposal is proto.Unmarshal, except that msg.Command points into req instead of being a copy.
 func decodeProposal(req []byte, msg *routerpb.ForwardPropose) error {
-	var command []byte
-	others := make([]byte, 0, 128)
-	for len(req) > 0 {
-		number, kind, n := protowire.ConsumeField(req)
-		if n < 0 {
-			return protowire.ParseError(n)
+	return decodeExcept(req, msg, func(number protowire.Number, field []byte) (bool, error) {
+		if number == fieldCommand {
+			msg.Command = field
 		}
-		if number == fieldCommand && kind == protowire.BytesType {
-			_, _, tag := protowire.ConsumeTag(req)
-			command, _ = protowire.ConsumeBytes(req[tag:])
-		} else {
-			others = append(others, req[:n]...)
-		}
-		req = req[n:]
-	}
-	err := proto.Unmarshal(others, msg)
-	msg.Command = slices.Clip(command)
-	return err
+		return number == fieldCommand, nil
+	})
 }
 
 func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (_ []byte, err error) {
@@ -175,7 +162,7 @@ func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (
 	}
 	ctx = timeForwarded(ctx, msg.RequestId, arrived)
 	shard := kv.ShardID(msg.Shard)
-	if msg.Linearizable {
+	if msg.Linearizable && !msg.AnyReplica {
 		if err := r.leadsHere(shard, kv.OutcomeNone); err != nil {
 			return nil, err
 		}
@@ -191,9 +178,12 @@ func (r *Router) serveRead(ctx context.Context, req []byte, arrived time.Time) (
 		reportFailed(ctx, r.hooks.Failed, OpRead, shard, err)
 	}()
 	var resp *kvpb.ReadResponse
-	if msg.Linearizable {
+	switch {
+	case msg.AnyReplica:
+		resp, err = r.shared.serve(ctx, r, &msg)
+	case msg.Linearizable:
 		resp, err = r.readHere(ctx, shard, msg.Request)
-	} else {
+	default:
 		resp, err = r.readStaleHere(ctx, shard, msg.Request, time.Duration(msg.MaxStalenessUs)*time.Microsecond)
 	}
 	if err != nil {

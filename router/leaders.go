@@ -79,6 +79,7 @@ type leaderPoll struct {
 	mu      sync.Mutex // held while poll runs
 	timer   *time.Timer
 	stopped bool
+	polled  bool
 	changed bool // another node leads
 }
 
@@ -110,6 +111,7 @@ func (p *leaderPoll) poll() {
 	if p.stopped {
 		return
 	}
+	p.polled = true
 	if !p.newLeader() {
 		p.r.findLeader(p.ctx, p.desc, p.node)
 	}
@@ -195,6 +197,15 @@ func (s *searches) begin(shard kv.ShardID, interval time.Duration) bool {
 	s.latest[shard] = time.Time{}
 	s.running++
 	return true
+}
+
+// postpone counts a late answer of a shard's leader as a search: the leader is only slow.
+func (s *searches) postpone(shard kv.ShardID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.latest[shard].IsZero() {
+		s.latest[shard] = time.Now()
+	}
 }
 
 func (s *searches) end(shard kv.ShardID) {

@@ -79,7 +79,7 @@ func (r *Router) readLinearizable(ctx context.Context, a *attempts, d *kvpb.Shar
 	return resp, served(shard, node, kv.Linearizable, resp), nil
 }
 
-// readLatest reads from this node's replica if possible, otherwise at the leader.
+// readLatest reads from this node's replica if possible, otherwise at the leader or another follower.
 func (r *Router) readLatest(ctx context.Context, a *attempts, d *kvpb.ShardDescriptor,
 	req *kvpb.ReadRequest) (_ *kvpb.ReadResponse, _ kv.NodeID, err error) {
 	shard := kv.ShardID(d.Shard)
@@ -101,6 +101,11 @@ func (r *Router) readLatest(ctx context.Context, a *attempts, d *kvpb.ShardDescr
 		}
 		resp, err := r.readHere(ctx, shard, req)
 		return resp, node, err
+	}
+	r.shared.running.Add(1)
+	defer r.shared.running.Add(-1)
+	if resp, follower := r.shared.read(ctx, a, node, req); follower != 0 {
+		return resp, follower, nil
 	}
 	msg := &routerpb.ForwardRead{Shard: d.Shard, Linearizable: true, Request: req}
 	var resp *kvpb.ReadResponse

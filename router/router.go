@@ -192,6 +192,8 @@ type Router struct {
 // network gives access to the other nodes.
 type network struct {
 	peers     Peers
+	answers   answerDecoder
+	shared    sharedReads
 	roundTrip func(kv.NodeID) (time.Duration, bool)
 	queue     *admission.Queue     // for their requests
 	delay     func() time.Duration // queue.Delay
@@ -211,7 +213,7 @@ func New(o Options) *Router {
 		self:        o.Self,
 		ownReplicas: ownReplicas{o.Local, o.Propose, o.Expirer},
 		shards:      o.Map,
-		network:     network{o.Peers, o.RoundTrip, o.Queue, o.Queue.Delay, o.Describe},
+		network:     network{peers: o.Peers, roundTrip: o.RoundTrip, queue: o.Queue, delay: o.Queue.Delay, describe: o.Describe},
 		now:         o.Now,
 		check:       o.Check,
 		log:         o.Logger,

@@ -44,10 +44,15 @@ func (a *attempts) pause(ctx context.Context, e *kv.Error, delay time.Duration) 
 	visit, _ := admission.Begin(ctx, step) // only a first attempt is refused
 	defer visit.End(false)
 	crowd, back := visit.Crowd()
+	each := crowdPause
+	if a.asked != a.r.self && !a.sent.IsZero() {
+		// A node that is slow to refuse needs its CPU time for the election.
+		each = min(max(each, time.Since(a.sent)), 10*crowdPause)
+	}
 	if err := a.r.sleep(ctx, delay); err != nil || delay == 0 || crowd <= crowdSmall {
 		return err
 	}
-	longer := rand.N(min(time.Duration(crowd-crowdSmall)*crowdPause, crowdPauseMax))
+	longer := rand.N(min(time.Duration(crowd-crowdSmall)*each, crowdPauseMax))
 	if deadline, ok := ctx.Deadline(); ok {
 		longer = min(longer, (time.Until(deadline)-a.r.timing.LastAttempt)/2)
 	}

@@ -39,7 +39,8 @@ type ForwardRead struct {
 	Linearizable   bool                   `protobuf:"varint,3,opt,name=linearizable,proto3" json:"linearizable,omitempty"`                             // only the leader, after a read index
 	MaxStalenessUs uint64                 `protobuf:"varint,4,opt,name=max_staleness_us,json=maxStalenessUs,proto3" json:"max_staleness_us,omitempty"` // not linearizable: bound of the last contact with the leader; 0 = any
 	Request        *kvpb.ReadRequest      `protobuf:"bytes,5,opt,name=request,proto3" json:"request,omitempty"`
-	RequestId      string                 `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // of the client's request; from level 4 on
+	AnyReplica     bool                   `protobuf:"varint,6,opt,name=any_replica,json=anyReplica,proto3" json:"any_replica,omitempty"` // linearizable: a follower may serve it too; from level 5 on
+	RequestId      string                 `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`    // of the client's request; from level 4 on
 	Sender         *Sender                `protobuf:"bytes,9,opt,name=sender,proto3" json:"sender,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -108,6 +109,13 @@ func (x *ForwardRead) GetRequest() *kvpb.ReadRequest {
 		return x.Request
 	}
 	return nil
+}
+
+func (x *ForwardRead) GetAnyReplica() bool {
+	if x != nil {
+		return x.AnyReplica
+	}
+	return false
 }
 
 func (x *ForwardRead) GetRequestId() string {
@@ -480,14 +488,16 @@ var File_router_routerpb_router_proto protoreflect.FileDescriptor
 
 const file_router_routerpb_router_proto_rawDesc = "" +
 	"\n" +
-	"\x1crouter/routerpb/router.proto\x12\x0equorate.router\x1a\x10kv/kvpb/kv.proto\"\x92\x02\n" +
+	"\x1crouter/routerpb/router.proto\x12\x0equorate.router\x1a\x10kv/kvpb/kv.proto\"\xb3\x02\n" +
 	"\vForwardRead\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
 	"\n" +
 	"timeout_us\x18\x02 \x01(\x04R\ttimeoutUs\x12\"\n" +
 	"\flinearizable\x18\x03 \x01(\bR\flinearizable\x12(\n" +
 	"\x10max_staleness_us\x18\x04 \x01(\x04R\x0emaxStalenessUs\x121\n" +
-	"\arequest\x18\x05 \x01(\v2\x17.quorate.kv.ReadRequestR\arequest\x12\x1d\n" +
+	"\arequest\x18\x05 \x01(\v2\x17.quorate.kv.ReadRequestR\arequest\x12\x1f\n" +
+	"\vany_replica\x18\x06 \x01(\bR\n" +
+	"anyReplica\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x0f \x01(\tR\trequestId\x12.\n" +
 	"\x06sender\x18\t \x01(\v2\x16.quorate.router.SenderR\x06sender\"\x87\x02\n" +
