@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/quorate-db/quorate/internal/cpu"
 	"github.com/quorate-db/quorate/internal/staging"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -35,6 +36,8 @@ type Options struct {
 	// OnShape is called with the changes that entries made to ranges, after the commit, on the
 	// goroutine that applied them. It must not block. Optional.
 	OnShape func(ShapeEvent)
+	// Pacer limits the CPU time of compactions, images and the counting for splits; optional.
+	Pacer *cpu.Pacer
 }
 
 // DB is a node's database: one engine under all its data replicas.
@@ -42,6 +45,7 @@ type DB struct {
 	eng    engine.Engine
 	spaces *spaceIDs
 	log    *slog.Logger
+	pacer  *cpu.Pacer
 
 	node    kv.NodeID
 	hosted  func(kv.ServerID) bool
@@ -102,13 +106,14 @@ func Open(o Options) (*DB, error) {
 		Split:         splitKey,
 		Logger:        o.Logger,
 		OnFatal:       o.OnFatal,
+		Pacer:         o.Pacer,
 	})
 	if err != nil {
 		return nil, err
 	}
 	db := &DB{
 		eng: eng, heads: newHeadCache(), log: o.Logger, replicas: map[kv.ShardID]*Replica{},
-		shards: map[kv.ShardID]bool{}, node: o.Node, hosted: o.Hosted, onShape: o.OnShape,
+		shards: map[kv.ShardID]bool{}, node: o.Node, hosted: o.Hosted, onShape: o.OnShape, pacer: o.Pacer,
 	}
 	if err := db.recover(o); err != nil {
 		return nil, errors.Join(err, eng.Close())

@@ -71,7 +71,7 @@ func (im *image) WriteTo(w io.Writer) (int64, error) {
 		return 0, errors.New("store: the image was written already")
 	}
 	f := newFrameWriter(w)
-	err := im.read(func() error { return writeImage(f, im.snap, im.st, position) })
+	err := im.read(func() error { return writeImage(f, yielding(im.snap, im.db.pacer), im.st, position) })
 	return f.written, err
 }
 

@@ -152,7 +152,7 @@ func (r *Replica) CountRight(ctx context.Context) (key []byte, prepared uint64, 
 	p := im.st.prepared
 	f = &kvpb.Figures{}
 	for _, c := range im.st.piecesIn(p.key, nil) {
-		if err := countPiece(ctx, im.snap, &c, p.key, f); err != nil {
+		if err := countPiece(ctx, yielding(im.snap, r.db.pacer), &c, p.key, f); err != nil {
 			if ctx.Err() == nil {
 				err = asError(kv.OutcomeNone, "count", err)
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 
+	"github.com/quorate-db/quorate/internal/cpu"
 	"github.com/quorate-db/quorate/internal/disk/pebbleutil"
 	"github.com/quorate-db/quorate/internal/reread"
 	"github.com/quorate-db/quorate/internal/staging"
@@ -54,6 +55,8 @@ type Options struct {
 	// OnFatal is called when the engine cannot go on, such as after a failed sync of
 	// its manifest. It should end the process; if it returns, the engine panics.
 	OnFatal func(error)
+	// Pacer limits the CPU time of compactions; optional.
+	Pacer *cpu.Pacer
 }
 
 // pebbleEngine implements Engine.
@@ -122,6 +125,7 @@ func (e *pebbleEngine) pebbleOptions(o Options, cache *pebble.Cache) *pebble.Opt
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 2 },
 		Logger:                      log,
 	}
+	opts.FS = yieldingFS{opts.FS, o.Pacer, e}
 	if o.Split != nil {
 		opts.Comparer = newComparer(o.Split)
 	} else {
