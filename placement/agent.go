@@ -190,6 +190,9 @@ func (a *agent) report(ctx context.Context) error {
 	a.rates.take(states, a.now())
 	a.states.Store(&states)
 	report := a.reportOf(states)
+	if a.opts.Hooks.OnReport != nil {
+		a.opts.Hooks.OnReport(report)
+	}
 	if a.meta.IsLeader() {
 		a.tracker.setLeading(true, a.now())
 		a.tracker.take(report, a.now())

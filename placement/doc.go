@@ -66,4 +66,8 @@
 //
 // P14. No replica is added outside the zones of its shard's rule. A move for a rule lowers the pair
 // (replicas outside those zones, lack of a voter in a leader zone), and neither P8 nor P9 raises it.
+//
+// P15. A layout for load lowers the work by which nodes exceed their shares, and keeps P9 and P14. P7 and
+// P8 pause while it is carried out. Afterwards they move no work to a node that it would make the busier
+// one, as long as the load lasts. So they do not undo each other.
 package placement

@@ -46,9 +46,15 @@ type loop struct {
 	running map[plan.Key]plan.Step
 	retry   map[plan.Key]attempt
 	moving  map[kv.ShardID]handover
-	seen    map[plan.ChangeKey]time.Time // see Underway
-	latest  time.Time                    // by which something is dated
-	wg      sync.WaitGroup
+	plannerMemory
+	latest time.Time // by which something is dated
+	wg     sync.WaitGroup
+}
+
+// plannerMemory is what one round of planning passes on to the next.
+type plannerMemory struct {
+	seen map[plan.ChangeKey]time.Time // see Underway
+	goal heldGoal
 }
 
 // attempt is when a failed step may be tried again.
@@ -81,6 +87,7 @@ func (l *loop) run(ctx context.Context) {
 			now = nil
 		case now == nil:
 			now = newTenure(ctx)
+			l.setGoal(heldGoal{})
 			l.log.Info("this node leads the meta shard")
 			l.events.add(l.now(), meta.EventMetaLeader, l.self, kv.MetaShard, "node "+l.machine.State().NodeName(uint64(l.self))+" leads the meta shard")
 			fallthrough
@@ -127,6 +134,7 @@ func (l *loop) round(ctx context.Context) {
 	if !ok {
 		return
 	}
+	l.reviseGoal(&in)
 	for _, step := range plan.Next(in) {
 		l.start(ctx, step)
 	}
@@ -155,7 +163,7 @@ func (l *loop) input() (plan.Input, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.seen = plan.Underway(l.seen, state, now)
-	in.Seen = l.seen
+	in.Seen, in.Goal = l.seen, l.goal.Goal
 	for key, step := range l.running {
 		in.Busy[key] = true
 		if step.Kind == plan.StepTransfer {
@@ -189,7 +197,7 @@ func (l *loop) handleClockStep(now time.Time) {
 	if now.Before(l.latest) {
 		clear(l.retry)
 		clear(l.moving)
-		clear(l.seen)
+		l.plannerMemory = plannerMemory{}
 		l.tracker.setLeading(false, now)
 		l.tracker.setLeading(true, now)
 	}
@@ -211,6 +219,9 @@ func (l *loop) start(ctx context.Context, step plan.Step) {
 		began := l.now()
 		err := l.execute(stepCtx, step)
 		l.ended(step, err, ctx.Err() != nil)
+		if err == nil && step.ForGoal {
+			l.events.add(began, eventLoadStep, 0, step.Shard, step.Text)
+		}
 		if l.hooks.OnStep != nil {
 			l.hooks.OnStep(step, l.now().Sub(began), err)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/meta"
+	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
 )
 
@@ -180,6 +181,8 @@ type Condition struct {
 type Hooks struct {
 	// OnStep is called after each step, with its outcome.
 	OnStep func(step plan.Step, took time.Duration, err error)
+	// OnReport is called with each report for the meta leader, and may add measurements of CPU time and work.
+	OnReport func(*metapb.NodeReport)
 	// OnLiveness is called when the meta leader considers a node dead, or alive again.
 	OnLiveness func(node kv.NodeID, now plan.Liveness)
 

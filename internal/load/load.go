@@ -1,6 +1,6 @@
 // Package load measures what clients ask of a node's replicas. It counts reads and writes by shard,
 // and keeps one sample of recently used keys. The sample yields the key at which a busy shard splits,
-// and the hot keys and prefixes.
+// and the hot keys and prefixes. A Gauge relates both to the CPU time of the node, for the planner.
 //
 // Work that the cluster does for itself is left out: empty log entries, the reads that take a cut or
 // validate a view, and the steps that end a transaction over several shards.
@@ -27,7 +27,10 @@ type Meter struct {
 }
 
 // counts is what one replica has served since the process started.
-type counts struct{ reads, writes atomic.Uint64 }
+type counts struct {
+	reads, writes atomic.Uint64
+	work          atomic.Int64 // a time.Duration
+}
 
 // NewMeter returns a Meter that dates its sample by now.
 func NewMeter(now func() time.Time) *Meter {
@@ -77,11 +80,13 @@ func (m *Meter) Read(shard kv.ShardID, req *kvpb.ReadRequest, resp *kvpb.ReadRes
 	if n == 0 || req.ChangedSince != 0 {
 		return
 	}
-	m.of(shard).reads.Add(uint64(n))
 	size := itemBytes(resp.Items...)
 	for _, got := range resp.Gets {
 		size += itemBytes(got.Item)
 	}
+	served := m.of(shard)
+	served.reads.Add(uint64(n))
+	served.work.Add(int64(readWork(n, len(resp.Items)+len(resp.CommonPrefixes), size)))
 	if weight := m.sample.draw(size); weight > 0 {
 		m.sample.add(usesOfRead(req, resp), weight)
 	}
@@ -92,7 +97,9 @@ func (m *Meter) Wrote(shard kv.ShardID, p *proposal.Proposal, answer []byte) {
 	if !fromClient(p.Data) {
 		return
 	}
-	m.of(shard).writes.Add(uint64(p.Versions))
+	served := m.of(shard)
+	served.writes.Add(uint64(p.Versions))
+	served.work.Add(int64(proposeWork(len(p.Data))))
 	weight := m.sample.draw(len(p.Data))
 	if weight == 0 {
 		return

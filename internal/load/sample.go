@@ -33,6 +33,7 @@ type record struct {
 	key       string
 	weight    float32 // the number of uses that it stands for
 	bytes     uint32
+	items     uint32
 	act       act
 	ranged    bool
 	truncated bool // the key is longer
@@ -91,7 +92,7 @@ func (s *sample) add(uses []use, requests uint32) {
 		u := &uses[i]
 		s.putLocked(record{
 			at: now, key: string(u.key[:min(len(u.key), keyBytesMax)]), truncated: len(u.key) > keyBytesMax,
-			weight: weight, bytes: uint32(u.bytes), act: u.act, ranged: u.ranged,
+			weight: weight, bytes: uint32(u.bytes), items: uint32(u.items), act: u.act, ranged: u.ranged,
 		})
 	}
 	s.added += max(n, 1)

@@ -36,6 +36,7 @@ type use struct {
 	act    act
 	ranged bool
 	bytes  int
+	items  int // that a scan returned
 }
 
 func itemBytes(items ...*kvpb.Item) (n int) {
@@ -57,7 +58,7 @@ func usesOfRead(req *kvpb.ReadRequest, resp *kvpb.ReadResponse) []use {
 		uses = append(uses, use{key: key, bytes: len(key) + len(at(resp.Gets, i).GetItem().GetValue())})
 	}
 	if req.Scan != nil {
-		uses = append(uses, use{key: req.Scan.Start, ranged: true, bytes: itemBytes(resp.Items...)})
+		uses = append(uses, use{key: req.Scan.Start, ranged: true, bytes: itemBytes(resp.Items...), items: len(resp.Items)})
 	}
 	return uses
 }

@@ -7,11 +7,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/admission"
 	"github.com/quorate-db/quorate/internal/history"
 	"github.com/quorate-db/quorate/internal/load"
 	"github.com/quorate-db/quorate/internal/survey"
 	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
@@ -22,6 +24,7 @@ const hotKeysEvery = 3 * time.Second
 type clusterLoad struct {
 	node     *Node
 	recorder history.Recorder
+	gauge    *load.Gauge // nil if the world has no CPU time
 	problems atomic.Pointer[[]kv.Problem]
 
 	hot     *survey.Question[load.Query, load.Report]
@@ -34,6 +37,9 @@ type historyQuery struct{ SinceMs int64 }
 func newClusterLoad(n *Node) *clusterLoad {
 	l := &clusterLoad{node: n}
 	l.problems.Store(new([]kv.Problem))
+	if w := n.world; w.CPUTime != nil {
+		l.gauge = load.NewGauge(n.shards.Load(), load.Machine{Now: w.Now, CPUTime: w.CPUTime, Capacity: w.Cores, Saturated: l.saturated})
+	}
 	l.hot = survey.Register(n.survey, peer.MethodHot, func(_ context.Context, q load.Query) (load.Report, error) {
 		return n.shards.Load().Hot(q), nil
 	})
@@ -50,18 +56,35 @@ func (l *clusterLoad) start(ctx context.Context) (stop func()) {
 	running.Go(func() { l.recorder.Run(ctx, l.gauges) })
 	running.Go(func() {
 		for {
-			if !task.Pause(ctx, hotKeysEvery) {
-				return
-			}
 			limit := cmp.Or(l.node.machine.State().Config().SplitLoad, kv.DefaultClusterConfig().SplitLoad)
 			problems := l.node.shards.Load().Problems(limit, l.shardOf)
 			l.problems.Store(&problems)
+			if l.gauge != nil {
+				l.gauge.Refresh(limit)
+			}
+			if !task.Pause(ctx, hotKeysEvery) {
+				return
+			}
 		}
 	})
 	return func() {
 		cancel()
 		running.Wait()
 	}
+}
+
+// annotate adds the node's CPU time and the work of its replicas to a report, and paces background work
+// by them.
+func (l *clusterLoad) annotate(report *metapb.NodeReport) {
+	if l.gauge != nil && l.node.Level() >= kv.Level5 {
+		l.gauge.Annotate(report)
+		l.node.pacer.Allow(l.gauge.Spare())
+	}
+}
+
+func (l *clusterLoad) saturated() bool {
+	overload := l.node.queue.Status().Overload
+	return overload != nil && overload.Lack != admission.LackPeers
 }
 
 func (l *clusterLoad) gauges() (g history.Gauges) {

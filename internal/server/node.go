@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/internal/cpu"
 	"github.com/quorate-db/quorate/internal/diskspace"
 	"github.com/quorate-db/quorate/internal/recovery"
 	"github.com/quorate-db/quorate/internal/reread"
@@ -57,6 +58,10 @@ type World struct {
 	Metrics func() ([]byte, error)
 	// Pressure, if not nil, learns whether requests wait for CPU time; see admission.New.
 	Pressure func(on bool)
+	// CPUTime and Cores return the CPU time of the process so far, and the cores that it may use. If they
+	// are nil, the node reports no work, and the planner only counts requests.
+	CPUTime func() time.Duration
+	Cores   func() float64
 	// Delay, if not nil, returns how long messages to a node have lately waited for a processor; 0 stands for any.
 	Delay func(kv.NodeID) time.Duration
 	// Timing holds settings that Config.Timing does not have; zero fields take the defaults.
@@ -103,6 +108,7 @@ type storage struct {
 	reserve *diskspace.Reserve
 	disk    *diskspace.Keeper
 	meter   *diskspace.Meter
+	pacer   cpu.Pacer // of the store's background work
 }
 
 // Open starts a node. It does not wait until the node has joined a cluster (see Joined). On
@@ -239,6 +245,7 @@ func (n *Node) openStorage() error {
 		Node:          n.identity.Node(),
 		Hosted:        n.logs.Hosted,
 		OnShape:       n.shards.OnShape,
+		Pacer:         &n.pacer,
 	})
 	if err != nil {
 		return fmt.Errorf("store: %w", err)

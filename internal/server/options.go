@@ -130,7 +130,7 @@ func (n *Node) machineOf(r raftnode.Record) (raftnode.StateMachine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return shards.Machine{Replica: replica}, nil
+	return shards.Machine{Replica: replica, Load: n.shards.Load()}, nil
 }
 
 // diskUsed returns the used and free bytes of the disk for the control plane.
@@ -164,6 +164,8 @@ func (n *Node) controlOptions() placement.Options {
 	if len(points) == 0 {
 		points = plan.EvenSplitPoints(c.Initial.Count)
 	}
+	hooks := n.world.Hooks.Placement
+	hooks.OnReport = n.load.annotate
 	return placement.Options{
 		Self: placement.Self{
 			Name:        c.Name,
@@ -191,7 +193,7 @@ func (n *Node) controlOptions() placement.Options {
 		DiskUse:        n.diskUse,
 		Now:            n.world.steady(),
 		Logger:         n.log,
-		Hooks:          n.world.Hooks.Placement,
+		Hooks:          hooks,
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/httpd"
+	"github.com/quorate-db/quorate/internal/cpu"
 	"github.com/quorate-db/quorate/internal/diskspace"
 	"github.com/quorate-db/quorate/internal/distant"
 	"github.com/quorate-db/quorate/internal/etcdapi"
@@ -66,6 +67,8 @@ func runOnce(ctx context.Context, config Config, log *slog.Logger) error {
 		Problems: p.problems,
 		Metrics:  p.metricsText,
 		Pressure: relieve(config.Memory),
+		CPUTime:  cpuTime,
+		Cores:    cpu.Capacity,
 		Delay:    p.lags.delay,
 	})
 	if err != nil {

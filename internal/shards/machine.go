@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/quorate-db/quorate/internal/load"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/raftnode"
@@ -12,7 +13,10 @@ import (
 )
 
 // Machine is a data shard's state machine as raftnode wants it.
-type Machine struct{ *store.Replica }
+type Machine struct {
+	*store.Replica
+	Load *load.Meter // counts what it applies; optional
+}
 
 var _ raftnode.Repairable = Machine{}
 
@@ -25,6 +29,9 @@ func (m Machine) Stage(r io.Reader) (raftnode.Staged, error) { return m.Replica.
 // Apply implements raftnode.StateMachine.
 func (m Machine) Apply(entries []kv.Entry) ([]kv.EntryResult, error) {
 	results, err := m.Replica.Apply(entries)
+	if m.Load != nil {
+		m.Load.Applied(m.Shard(), entries)
+	}
 	if errors.Is(err, store.ErrAbsorbed) {
 		err = fmt.Errorf("%w: %w", raftnode.ErrGone, err)
 	}

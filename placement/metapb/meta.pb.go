@@ -4686,6 +4686,7 @@ type NodeReport struct {
 	BrokenLinks   []uint64    `protobuf:"fixed64,23,rep,packed,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // the nodes that it reaches only through others
 	SlowDiskMs    int64       `protobuf:"varint,24,opt,name=slow_disk_ms,json=slowDiskMs,proto3" json:"slow_disk_ms,omitempty"`          // how long a write to its log takes, if far longer than on other nodes
 	Disk          *DiskReport `protobuf:"bytes,30,opt,name=disk,proto3" json:"disk,omitempty"`
+	Cpu           *CPUReport  `protobuf:"bytes,40,opt,name=cpu,proto3" json:"cpu,omitempty"` // from level 5 on; absent = not measured
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4804,6 +4805,143 @@ func (x *NodeReport) GetDisk() *DiskReport {
 	return nil
 }
 
+func (x *NodeReport) GetCpu() *CPUReport {
+	if x != nil {
+		return x.Cpu
+	}
+	return nil
+}
+
+// CPUReport is how busy a node has been in the last seconds.
+type CPUReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Capacity      float64                `protobuf:"fixed64,1,opt,name=capacity,proto3" json:"capacity,omitempty"`  // cores that it may use
+	Used          float64                `protobuf:"fixed64,2,opt,name=used,proto3" json:"used,omitempty"`          // cores
+	Saturated     bool                   `protobuf:"varint,3,opt,name=saturated,proto3" json:"saturated,omitempty"` // requests queue for its processors, disks or links
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CPUReport) Reset() {
+	*x = CPUReport{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CPUReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CPUReport) ProtoMessage() {}
+
+func (x *CPUReport) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CPUReport.ProtoReflect.Descriptor instead.
+func (*CPUReport) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *CPUReport) GetCapacity() float64 {
+	if x != nil {
+		return x.Capacity
+	}
+	return 0
+}
+
+func (x *CPUReport) GetUsed() float64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *CPUReport) GetSaturated() bool {
+	if x != nil {
+		return x.Saturated
+	}
+	return false
+}
+
+// LoadBucket is the keys of a shard up to the next bucket. A split between two buckets divides the load.
+type LoadBucket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	Share         float32                `protobuf:"fixed32,2,opt,name=share,proto3" json:"share,omitempty"` // of the work of the shard's leader
+	OneKey        bool                   `protobuf:"varint,3,opt,name=one_key,json=oneKey,proto3" json:"one_key,omitempty"`
+	Ascending     bool                   `protobuf:"varint,4,opt,name=ascending,proto3" json:"ascending,omitempty"` // the load moves on to ever higher keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoadBucket) Reset() {
+	*x = LoadBucket{}
+	mi := &file_placement_metapb_meta_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoadBucket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoadBucket) ProtoMessage() {}
+
+func (x *LoadBucket) ProtoReflect() protoreflect.Message {
+	mi := &file_placement_metapb_meta_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoadBucket.ProtoReflect.Descriptor instead.
+func (*LoadBucket) Descriptor() ([]byte, []int) {
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *LoadBucket) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *LoadBucket) GetShare() float32 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
+func (x *LoadBucket) GetOneKey() bool {
+	if x != nil {
+		return x.OneKey
+	}
+	return false
+}
+
+func (x *LoadBucket) GetAscending() bool {
+	if x != nil {
+		return x.Ascending
+	}
+	return false
+}
+
 // DiskReport is a kv.DiskUse.
 type DiskReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4819,7 +4957,7 @@ type DiskReport struct {
 
 func (x *DiskReport) Reset() {
 	*x = DiskReport{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[53]
+	mi := &file_placement_metapb_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4831,7 +4969,7 @@ func (x *DiskReport) String() string {
 func (*DiskReport) ProtoMessage() {}
 
 func (x *DiskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[53]
+	mi := &file_placement_metapb_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4844,7 +4982,7 @@ func (x *DiskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskReport.ProtoReflect.Descriptor instead.
 func (*DiskReport) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{53}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DiskReport) GetLive() int64 {
@@ -4915,14 +5053,18 @@ type ReplicaReport struct {
 	LastIndex uint64 `protobuf:"varint,21,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	AppliedMs int64  `protobuf:"varint,22,opt,name=applied_ms,json=appliedMs,proto3" json:"applied_ms,omitempty"` // the shard's time at the last entry that was applied
 	// Of leaders, from level 5 on:
-	Followers     []*FollowerLag `protobuf:"bytes,23,rep,name=followers,proto3" json:"followers,omitempty"`
+	Followers []*FollowerLag `protobuf:"bytes,23,rep,name=followers,proto3" json:"followers,omitempty"`
+	// Only with NodeReport.cpu:
+	Work          float32       `protobuf:"fixed32,40,opt,name=work,proto3" json:"work,omitempty"`         // the typical cores that its reads and writes need, estimated
+	Histogram     []*LoadBucket `protobuf:"bytes,41,rep,name=histogram,proto3" json:"histogram,omitempty"` // from busy leaders; ascending start
+	Needed        bool          `protobuf:"varint,42,opt,name=needed,proto3" json:"needed,omitempty"`      // it was busy within the last day, so its shard should not merge
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[54]
+	mi := &file_placement_metapb_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4934,7 +5076,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[54]
+	mi := &file_placement_metapb_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4947,7 +5089,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{54}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReplicaReport) GetShard() uint64 {
@@ -5111,6 +5253,27 @@ func (x *ReplicaReport) GetFollowers() []*FollowerLag {
 	return nil
 }
 
+func (x *ReplicaReport) GetWork() float32 {
+	if x != nil {
+		return x.Work
+	}
+	return 0
+}
+
+func (x *ReplicaReport) GetHistogram() []*LoadBucket {
+	if x != nil {
+		return x.Histogram
+	}
+	return nil
+}
+
+func (x *ReplicaReport) GetNeeded() bool {
+	if x != nil {
+		return x.Needed
+	}
+	return false
+}
+
 // FollowerLag is how long ago a leader committed the oldest entry that a follower has not confirmed.
 type FollowerLag struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5122,7 +5285,7 @@ type FollowerLag struct {
 
 func (x *FollowerLag) Reset() {
 	*x = FollowerLag{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[55]
+	mi := &file_placement_metapb_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5134,7 +5297,7 @@ func (x *FollowerLag) String() string {
 func (*FollowerLag) ProtoMessage() {}
 
 func (x *FollowerLag) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[55]
+	mi := &file_placement_metapb_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5147,7 +5310,7 @@ func (x *FollowerLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerLag.ProtoReflect.Descriptor instead.
 func (*FollowerLag) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{55}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FollowerLag) GetNode() uint64 {
@@ -5174,7 +5337,7 @@ type ReportAnswer struct {
 
 func (x *ReportAnswer) Reset() {
 	*x = ReportAnswer{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[56]
+	mi := &file_placement_metapb_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5186,7 +5349,7 @@ func (x *ReportAnswer) String() string {
 func (*ReportAnswer) ProtoMessage() {}
 
 func (x *ReportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[56]
+	mi := &file_placement_metapb_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5199,7 +5362,7 @@ func (x *ReportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAnswer.ProtoReflect.Descriptor instead.
 func (*ReportAnswer) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{56}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReportAnswer) GetAccepted() bool {
@@ -5233,7 +5396,7 @@ type AdminRequest struct {
 
 func (x *AdminRequest) Reset() {
 	*x = AdminRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[57]
+	mi := &file_placement_metapb_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5245,7 +5408,7 @@ func (x *AdminRequest) String() string {
 func (*AdminRequest) ProtoMessage() {}
 
 func (x *AdminRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[57]
+	mi := &file_placement_metapb_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5258,7 +5421,7 @@ func (x *AdminRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRequest.ProtoReflect.Descriptor instead.
 func (*AdminRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{57}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AdminRequest) GetBody() isAdminRequest_Body {
@@ -5360,7 +5523,7 @@ type ShardRequest struct {
 
 func (x *ShardRequest) Reset() {
 	*x = ShardRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[58]
+	mi := &file_placement_metapb_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5372,7 +5535,7 @@ func (x *ShardRequest) String() string {
 func (*ShardRequest) ProtoMessage() {}
 
 func (x *ShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[58]
+	mi := &file_placement_metapb_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5385,7 +5548,7 @@ func (x *ShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardRequest.ProtoReflect.Descriptor instead.
 func (*ShardRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{58}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ShardRequest) GetAction() ShardAction {
@@ -5487,7 +5650,7 @@ type ControlRequest struct {
 
 func (x *ControlRequest) Reset() {
 	*x = ControlRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[59]
+	mi := &file_placement_metapb_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5662,7 @@ func (x *ControlRequest) String() string {
 func (*ControlRequest) ProtoMessage() {}
 
 func (x *ControlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[59]
+	mi := &file_placement_metapb_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5675,7 @@ func (x *ControlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlRequest.ProtoReflect.Descriptor instead.
 func (*ControlRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{59}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ControlRequest) GetMethod() string {
@@ -5621,7 +5784,7 @@ type ControlAnswer struct {
 
 func (x *ControlAnswer) Reset() {
 	*x = ControlAnswer{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[60]
+	mi := &file_placement_metapb_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5633,7 +5796,7 @@ func (x *ControlAnswer) String() string {
 func (*ControlAnswer) ProtoMessage() {}
 
 func (x *ControlAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[60]
+	mi := &file_placement_metapb_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5646,7 +5809,7 @@ func (x *ControlAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlAnswer.ProtoReflect.Descriptor instead.
 func (*ControlAnswer) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{60}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ControlAnswer) GetOperation() *Operation {
@@ -5709,7 +5872,7 @@ type Remains struct {
 
 func (x *Remains) Reset() {
 	*x = Remains{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[61]
+	mi := &file_placement_metapb_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5721,7 +5884,7 @@ func (x *Remains) String() string {
 func (*Remains) ProtoMessage() {}
 
 func (x *Remains) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[61]
+	mi := &file_placement_metapb_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5734,7 +5897,7 @@ func (x *Remains) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remains.ProtoReflect.Descriptor instead.
 func (*Remains) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{61}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Remains) GetNode() uint64 {
@@ -5763,7 +5926,7 @@ type RemainingReplica struct {
 
 func (x *RemainingReplica) Reset() {
 	*x = RemainingReplica{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[62]
+	mi := &file_placement_metapb_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5775,7 +5938,7 @@ func (x *RemainingReplica) String() string {
 func (*RemainingReplica) ProtoMessage() {}
 
 func (x *RemainingReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[62]
+	mi := &file_placement_metapb_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5788,7 +5951,7 @@ func (x *RemainingReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemainingReplica.ProtoReflect.Descriptor instead.
 func (*RemainingReplica) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{62}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RemainingReplica) GetNode() uint64 {
@@ -5834,7 +5997,7 @@ type PlannedStep struct {
 
 func (x *PlannedStep) Reset() {
 	*x = PlannedStep{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[63]
+	mi := &file_placement_metapb_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5846,7 +6009,7 @@ func (x *PlannedStep) String() string {
 func (*PlannedStep) ProtoMessage() {}
 
 func (x *PlannedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[63]
+	mi := &file_placement_metapb_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5859,7 +6022,7 @@ func (x *PlannedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedStep.ProtoReflect.Descriptor instead.
 func (*PlannedStep) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{63}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PlannedStep) GetKind() string {
@@ -5921,7 +6084,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[64]
+	mi := &file_placement_metapb_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5933,7 +6096,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[64]
+	mi := &file_placement_metapb_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5946,7 +6109,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{64}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Problem) GetCode() string {
@@ -6013,7 +6176,7 @@ type SummaryRequest struct {
 
 func (x *SummaryRequest) Reset() {
 	*x = SummaryRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[65]
+	mi := &file_placement_metapb_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6025,7 +6188,7 @@ func (x *SummaryRequest) String() string {
 func (*SummaryRequest) ProtoMessage() {}
 
 func (x *SummaryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[65]
+	mi := &file_placement_metapb_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6038,7 +6201,7 @@ func (x *SummaryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummaryRequest.ProtoReflect.Descriptor instead.
 func (*SummaryRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{65}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{67}
 }
 
 type TransferRequest struct {
@@ -6051,7 +6214,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[66]
+	mi := &file_placement_metapb_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6063,7 +6226,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[66]
+	mi := &file_placement_metapb_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6076,7 +6239,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{66}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *TransferRequest) GetShard() uint64 {
@@ -6105,7 +6268,7 @@ type AdminAnswer struct {
 
 func (x *AdminAnswer) Reset() {
 	*x = AdminAnswer{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[67]
+	mi := &file_placement_metapb_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6117,7 +6280,7 @@ func (x *AdminAnswer) String() string {
 func (*AdminAnswer) ProtoMessage() {}
 
 func (x *AdminAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[67]
+	mi := &file_placement_metapb_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6130,7 +6293,7 @@ func (x *AdminAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminAnswer.ProtoReflect.Descriptor instead.
 func (*AdminAnswer) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{67}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *AdminAnswer) GetSummary() *Summary {
@@ -6171,7 +6334,7 @@ type Summary struct {
 
 func (x *Summary) Reset() {
 	*x = Summary{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[68]
+	mi := &file_placement_metapb_meta_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6183,7 +6346,7 @@ func (x *Summary) String() string {
 func (*Summary) ProtoMessage() {}
 
 func (x *Summary) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[68]
+	mi := &file_placement_metapb_meta_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6196,7 +6359,7 @@ func (x *Summary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Summary.ProtoReflect.Descriptor instead.
 func (*Summary) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{68}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Summary) GetNodes() []*NodeHealth {
@@ -6218,7 +6381,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_placement_metapb_meta_proto_msgTypes[69]
+	mi := &file_placement_metapb_meta_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6230,7 +6393,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_placement_metapb_meta_proto_msgTypes[69]
+	mi := &file_placement_metapb_meta_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6243,7 +6406,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{69}
+	return file_placement_metapb_meta_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *NodeHealth) GetReport() *NodeReport {
@@ -6653,7 +6816,7 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\taddresses\x18\x06 \x03(\v2\x1e.quorate.placement.NodeAddressR\taddresses\"D\n" +
 	"\vNodeAddress\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12!\n" +
-	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\"\xca\x03\n" +
+	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\"\xfa\x03\n" +
 	"\n" +
 	"NodeReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12<\n" +
@@ -6669,7 +6832,18 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\fbroken_links\x18\x17 \x03(\x06R\vbrokenLinks\x12 \n" +
 	"\fslow_disk_ms\x18\x18 \x01(\x03R\n" +
 	"slowDiskMs\x121\n" +
-	"\x04disk\x18\x1e \x01(\v2\x1d.quorate.placement.DiskReportR\x04disk\"\x98\x01\n" +
+	"\x04disk\x18\x1e \x01(\v2\x1d.quorate.placement.DiskReportR\x04disk\x12.\n" +
+	"\x03cpu\x18( \x01(\v2\x1c.quorate.placement.CPUReportR\x03cpu\"Y\n" +
+	"\tCPUReport\x12\x1a\n" +
+	"\bcapacity\x18\x01 \x01(\x01R\bcapacity\x12\x12\n" +
+	"\x04used\x18\x02 \x01(\x01R\x04used\x12\x1c\n" +
+	"\tsaturated\x18\x03 \x01(\bR\tsaturated\"o\n" +
+	"\n" +
+	"LoadBucket\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x14\n" +
+	"\x05share\x18\x02 \x01(\x02R\x05share\x12\x17\n" +
+	"\aone_key\x18\x03 \x01(\bR\x06oneKey\x12\x1c\n" +
+	"\tascending\x18\x04 \x01(\bR\tascending\"\x98\x01\n" +
 	"\n" +
 	"DiskReport\x12\x12\n" +
 	"\x04live\x18\x01 \x01(\x03R\x04live\x12\x18\n" +
@@ -6677,7 +6851,7 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"\x04logs\x18\x03 \x01(\x03R\x04logs\x12 \n" +
 	"\vreclaimable\x18\x04 \x01(\x03R\vreclaimable\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\x03R\x04size\x12\x12\n" +
-	"\x04full\x18\x06 \x01(\bR\x04full\"\xee\x05\n" +
+	"\x04full\x18\x06 \x01(\bR\x04full\"\xd7\x06\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
@@ -6707,7 +6881,10 @@ const file_placement_metapb_meta_proto_rawDesc = "" +
 	"last_index\x18\x15 \x01(\x04R\tlastIndex\x12\x1d\n" +
 	"\n" +
 	"applied_ms\x18\x16 \x01(\x03R\tappliedMs\x12<\n" +
-	"\tfollowers\x18\x17 \x03(\v2\x1e.quorate.placement.FollowerLagR\tfollowers\"8\n" +
+	"\tfollowers\x18\x17 \x03(\v2\x1e.quorate.placement.FollowerLagR\tfollowers\x12\x12\n" +
+	"\x04work\x18( \x01(\x02R\x04work\x12;\n" +
+	"\thistogram\x18) \x03(\v2\x1d.quorate.placement.LoadBucketR\thistogram\x12\x16\n" +
+	"\x06needed\x18* \x01(\bR\x06needed\"8\n" +
 	"\vFollowerLag\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x15\n" +
 	"\x06lag_ms\x18\x02 \x01(\x03R\x05lagMs\"B\n" +
@@ -6873,7 +7050,7 @@ func file_placement_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_placement_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_placement_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_placement_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_placement_metapb_meta_proto_goTypes = []any{
 	(TokenRole)(0),                 // 0: quorate.placement.TokenRole
 	(NodeState)(0),                 // 1: quorate.placement.NodeState
@@ -6934,27 +7111,29 @@ var file_placement_metapb_meta_proto_goTypes = []any{
 	(*JoinAnswer)(nil),             // 56: quorate.placement.JoinAnswer
 	(*NodeAddress)(nil),            // 57: quorate.placement.NodeAddress
 	(*NodeReport)(nil),             // 58: quorate.placement.NodeReport
-	(*DiskReport)(nil),             // 59: quorate.placement.DiskReport
-	(*ReplicaReport)(nil),          // 60: quorate.placement.ReplicaReport
-	(*FollowerLag)(nil),            // 61: quorate.placement.FollowerLag
-	(*ReportAnswer)(nil),           // 62: quorate.placement.ReportAnswer
-	(*AdminRequest)(nil),           // 63: quorate.placement.AdminRequest
-	(*ShardRequest)(nil),           // 64: quorate.placement.ShardRequest
-	(*ControlRequest)(nil),         // 65: quorate.placement.ControlRequest
-	(*ControlAnswer)(nil),          // 66: quorate.placement.ControlAnswer
-	(*Remains)(nil),                // 67: quorate.placement.Remains
-	(*RemainingReplica)(nil),       // 68: quorate.placement.RemainingReplica
-	(*PlannedStep)(nil),            // 69: quorate.placement.PlannedStep
-	(*Problem)(nil),                // 70: quorate.placement.Problem
-	(*SummaryRequest)(nil),         // 71: quorate.placement.SummaryRequest
-	(*TransferRequest)(nil),        // 72: quorate.placement.TransferRequest
-	(*AdminAnswer)(nil),            // 73: quorate.placement.AdminAnswer
-	(*Summary)(nil),                // 74: quorate.placement.Summary
-	(*NodeHealth)(nil),             // 75: quorate.placement.NodeHealth
-	(*kvpb.Keyspace)(nil),          // 76: quorate.kv.Keyspace
-	(*kvpb.ShardDescriptor)(nil),   // 77: quorate.kv.ShardDescriptor
-	(*kvpb.ReplicaDescriptor)(nil), // 78: quorate.kv.ReplicaDescriptor
-	(*kvpb.WireError)(nil),         // 79: quorate.kv.WireError
+	(*CPUReport)(nil),              // 59: quorate.placement.CPUReport
+	(*LoadBucket)(nil),             // 60: quorate.placement.LoadBucket
+	(*DiskReport)(nil),             // 61: quorate.placement.DiskReport
+	(*ReplicaReport)(nil),          // 62: quorate.placement.ReplicaReport
+	(*FollowerLag)(nil),            // 63: quorate.placement.FollowerLag
+	(*ReportAnswer)(nil),           // 64: quorate.placement.ReportAnswer
+	(*AdminRequest)(nil),           // 65: quorate.placement.AdminRequest
+	(*ShardRequest)(nil),           // 66: quorate.placement.ShardRequest
+	(*ControlRequest)(nil),         // 67: quorate.placement.ControlRequest
+	(*ControlAnswer)(nil),          // 68: quorate.placement.ControlAnswer
+	(*Remains)(nil),                // 69: quorate.placement.Remains
+	(*RemainingReplica)(nil),       // 70: quorate.placement.RemainingReplica
+	(*PlannedStep)(nil),            // 71: quorate.placement.PlannedStep
+	(*Problem)(nil),                // 72: quorate.placement.Problem
+	(*SummaryRequest)(nil),         // 73: quorate.placement.SummaryRequest
+	(*TransferRequest)(nil),        // 74: quorate.placement.TransferRequest
+	(*AdminAnswer)(nil),            // 75: quorate.placement.AdminAnswer
+	(*Summary)(nil),                // 76: quorate.placement.Summary
+	(*NodeHealth)(nil),             // 77: quorate.placement.NodeHealth
+	(*kvpb.Keyspace)(nil),          // 78: quorate.kv.Keyspace
+	(*kvpb.ShardDescriptor)(nil),   // 79: quorate.kv.ShardDescriptor
+	(*kvpb.ReplicaDescriptor)(nil), // 80: quorate.kv.ReplicaDescriptor
+	(*kvpb.WireError)(nil),         // 81: quorate.kv.WireError
 }
 var file_placement_metapb_meta_proto_depIdxs = []int32{
 	15,  // 0: quorate.placement.State.settings:type_name -> quorate.placement.Settings
@@ -6973,18 +7152,18 @@ var file_placement_metapb_meta_proto_depIdxs = []int32{
 	7,   // 13: quorate.placement.State.rules:type_name -> quorate.placement.Rule
 	8,   // 14: quorate.placement.Rule.placement:type_name -> quorate.placement.PlacementPart
 	9,   // 15: quorate.placement.Rule.keyspace:type_name -> quorate.placement.KeyspacePart
-	76,  // 16: quorate.placement.KeyspacePart.wanted:type_name -> quorate.kv.Keyspace
-	76,  // 17: quorate.placement.SetKeyspace.wanted:type_name -> quorate.kv.Keyspace
-	76,  // 18: quorate.placement.SettleKeyspace.wanted:type_name -> quorate.kv.Keyspace
+	78,  // 16: quorate.placement.KeyspacePart.wanted:type_name -> quorate.kv.Keyspace
+	78,  // 17: quorate.placement.SetKeyspace.wanted:type_name -> quorate.kv.Keyspace
+	78,  // 18: quorate.placement.SettleKeyspace.wanted:type_name -> quorate.kv.Keyspace
 	0,   // 19: quorate.placement.Grant.role:type_name -> quorate.placement.TokenRole
 	13,  // 20: quorate.placement.Token.grants:type_name -> quorate.placement.Grant
 	16,  // 21: quorate.placement.Settings.config:type_name -> quorate.placement.ClusterConfig
 	1,   // 22: quorate.placement.Node.state:type_name -> quorate.placement.NodeState
-	77,  // 23: quorate.placement.Shard.current:type_name -> quorate.kv.ShardDescriptor
+	79,  // 23: quorate.placement.Shard.current:type_name -> quorate.kv.ShardDescriptor
 	2,   // 24: quorate.placement.Shard.state:type_name -> quorate.placement.ShardState
-	77,  // 25: quorate.placement.Shard.initial:type_name -> quorate.kv.ShardDescriptor
-	78,  // 26: quorate.placement.Move.add:type_name -> quorate.kv.ReplicaDescriptor
-	78,  // 27: quorate.placement.Move.remove:type_name -> quorate.kv.ReplicaDescriptor
+	79,  // 25: quorate.placement.Shard.initial:type_name -> quorate.kv.ShardDescriptor
+	80,  // 26: quorate.placement.Move.add:type_name -> quorate.kv.ReplicaDescriptor
+	80,  // 27: quorate.placement.Move.remove:type_name -> quorate.kv.ReplicaDescriptor
 	3,   // 28: quorate.placement.Move.reason:type_name -> quorate.placement.MoveReason
 	4,   // 29: quorate.placement.Merge.stage:type_name -> quorate.placement.MergeStage
 	6,   // 30: quorate.placement.Image.state:type_name -> quorate.placement.State
@@ -7027,10 +7206,10 @@ var file_placement_metapb_meta_proto_depIdxs = []int32{
 	17,  // 67: quorate.placement.FoundCluster.founder:type_name -> quorate.placement.Node
 	17,  // 68: quorate.placement.RegisterNode.node:type_name -> quorate.placement.Node
 	1,   // 69: quorate.placement.SetNodeState.state:type_name -> quorate.placement.NodeState
-	77,  // 70: quorate.placement.CreateShards.shards:type_name -> quorate.kv.ShardDescriptor
+	79,  // 70: quorate.placement.CreateShards.shards:type_name -> quorate.kv.ShardDescriptor
 	51,  // 71: quorate.placement.ReportDescriptors.reports:type_name -> quorate.placement.DescriptorReport
-	77,  // 72: quorate.placement.DescriptorReport.shard:type_name -> quorate.kv.ShardDescriptor
-	79,  // 73: quorate.placement.Result.error:type_name -> quorate.kv.WireError
+	79,  // 72: quorate.placement.DescriptorReport.shard:type_name -> quorate.kv.ShardDescriptor
+	81,  // 73: quorate.placement.Result.error:type_name -> quorate.kv.WireError
 	17,  // 74: quorate.placement.Result.node:type_name -> quorate.placement.Node
 	24,  // 75: quorate.placement.Result.operation:type_name -> quorate.placement.Operation
 	16,  // 76: quorate.placement.Result.config:type_name -> quorate.placement.ClusterConfig
@@ -7041,42 +7220,44 @@ var file_placement_metapb_meta_proto_depIdxs = []int32{
 	17,  // 81: quorate.placement.JoinRequest.node:type_name -> quorate.placement.Node
 	17,  // 82: quorate.placement.JoinAnswer.node:type_name -> quorate.placement.Node
 	57,  // 83: quorate.placement.JoinAnswer.addresses:type_name -> quorate.placement.NodeAddress
-	60,  // 84: quorate.placement.NodeReport.replicas:type_name -> quorate.placement.ReplicaReport
-	70,  // 85: quorate.placement.NodeReport.problems:type_name -> quorate.placement.Problem
-	59,  // 86: quorate.placement.NodeReport.disk:type_name -> quorate.placement.DiskReport
-	51,  // 87: quorate.placement.ReplicaReport.leads:type_name -> quorate.placement.DescriptorReport
-	70,  // 88: quorate.placement.ReplicaReport.problem:type_name -> quorate.placement.Problem
-	61,  // 89: quorate.placement.ReplicaReport.followers:type_name -> quorate.placement.FollowerLag
-	71,  // 90: quorate.placement.AdminRequest.summary:type_name -> quorate.placement.SummaryRequest
-	72,  // 91: quorate.placement.AdminRequest.transfer:type_name -> quorate.placement.TransferRequest
-	64,  // 92: quorate.placement.AdminRequest.shard:type_name -> quorate.placement.ShardRequest
-	65,  // 93: quorate.placement.AdminRequest.control:type_name -> quorate.placement.ControlRequest
-	5,   // 94: quorate.placement.ShardRequest.action:type_name -> quorate.placement.ShardAction
-	78,  // 95: quorate.placement.ShardRequest.server:type_name -> quorate.kv.ReplicaDescriptor
-	77,  // 96: quorate.placement.ShardRequest.right:type_name -> quorate.kv.ShardDescriptor
-	76,  // 97: quorate.placement.ShardRequest.keyspace:type_name -> quorate.kv.Keyspace
-	16,  // 98: quorate.placement.ControlRequest.config:type_name -> quorate.placement.ClusterConfig
-	32,  // 99: quorate.placement.ControlRequest.create_token:type_name -> quorate.placement.CreateToken
-	29,  // 100: quorate.placement.ControlRequest.rule:type_name -> quorate.placement.SetRule
-	10,  // 101: quorate.placement.ControlRequest.keyspace:type_name -> quorate.placement.SetKeyspace
-	24,  // 102: quorate.placement.ControlAnswer.operation:type_name -> quorate.placement.Operation
-	24,  // 103: quorate.placement.ControlAnswer.operations:type_name -> quorate.placement.Operation
-	69,  // 104: quorate.placement.ControlAnswer.steps:type_name -> quorate.placement.PlannedStep
-	70,  // 105: quorate.placement.ControlAnswer.problems:type_name -> quorate.placement.Problem
-	16,  // 106: quorate.placement.ControlAnswer.config:type_name -> quorate.placement.ClusterConfig
-	14,  // 107: quorate.placement.ControlAnswer.token:type_name -> quorate.placement.Token
-	67,  // 108: quorate.placement.ControlAnswer.remains:type_name -> quorate.placement.Remains
-	68,  // 109: quorate.placement.Remains.replicas:type_name -> quorate.placement.RemainingReplica
-	74,  // 110: quorate.placement.AdminAnswer.summary:type_name -> quorate.placement.Summary
-	78,  // 111: quorate.placement.AdminAnswer.members:type_name -> quorate.kv.ReplicaDescriptor
-	66,  // 112: quorate.placement.AdminAnswer.control:type_name -> quorate.placement.ControlAnswer
-	75,  // 113: quorate.placement.Summary.nodes:type_name -> quorate.placement.NodeHealth
-	58,  // 114: quorate.placement.NodeHealth.report:type_name -> quorate.placement.NodeReport
-	115, // [115:115] is the sub-list for method output_type
-	115, // [115:115] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	62,  // 84: quorate.placement.NodeReport.replicas:type_name -> quorate.placement.ReplicaReport
+	72,  // 85: quorate.placement.NodeReport.problems:type_name -> quorate.placement.Problem
+	61,  // 86: quorate.placement.NodeReport.disk:type_name -> quorate.placement.DiskReport
+	59,  // 87: quorate.placement.NodeReport.cpu:type_name -> quorate.placement.CPUReport
+	51,  // 88: quorate.placement.ReplicaReport.leads:type_name -> quorate.placement.DescriptorReport
+	72,  // 89: quorate.placement.ReplicaReport.problem:type_name -> quorate.placement.Problem
+	63,  // 90: quorate.placement.ReplicaReport.followers:type_name -> quorate.placement.FollowerLag
+	60,  // 91: quorate.placement.ReplicaReport.histogram:type_name -> quorate.placement.LoadBucket
+	73,  // 92: quorate.placement.AdminRequest.summary:type_name -> quorate.placement.SummaryRequest
+	74,  // 93: quorate.placement.AdminRequest.transfer:type_name -> quorate.placement.TransferRequest
+	66,  // 94: quorate.placement.AdminRequest.shard:type_name -> quorate.placement.ShardRequest
+	67,  // 95: quorate.placement.AdminRequest.control:type_name -> quorate.placement.ControlRequest
+	5,   // 96: quorate.placement.ShardRequest.action:type_name -> quorate.placement.ShardAction
+	80,  // 97: quorate.placement.ShardRequest.server:type_name -> quorate.kv.ReplicaDescriptor
+	79,  // 98: quorate.placement.ShardRequest.right:type_name -> quorate.kv.ShardDescriptor
+	78,  // 99: quorate.placement.ShardRequest.keyspace:type_name -> quorate.kv.Keyspace
+	16,  // 100: quorate.placement.ControlRequest.config:type_name -> quorate.placement.ClusterConfig
+	32,  // 101: quorate.placement.ControlRequest.create_token:type_name -> quorate.placement.CreateToken
+	29,  // 102: quorate.placement.ControlRequest.rule:type_name -> quorate.placement.SetRule
+	10,  // 103: quorate.placement.ControlRequest.keyspace:type_name -> quorate.placement.SetKeyspace
+	24,  // 104: quorate.placement.ControlAnswer.operation:type_name -> quorate.placement.Operation
+	24,  // 105: quorate.placement.ControlAnswer.operations:type_name -> quorate.placement.Operation
+	71,  // 106: quorate.placement.ControlAnswer.steps:type_name -> quorate.placement.PlannedStep
+	72,  // 107: quorate.placement.ControlAnswer.problems:type_name -> quorate.placement.Problem
+	16,  // 108: quorate.placement.ControlAnswer.config:type_name -> quorate.placement.ClusterConfig
+	14,  // 109: quorate.placement.ControlAnswer.token:type_name -> quorate.placement.Token
+	69,  // 110: quorate.placement.ControlAnswer.remains:type_name -> quorate.placement.Remains
+	70,  // 111: quorate.placement.Remains.replicas:type_name -> quorate.placement.RemainingReplica
+	76,  // 112: quorate.placement.AdminAnswer.summary:type_name -> quorate.placement.Summary
+	80,  // 113: quorate.placement.AdminAnswer.members:type_name -> quorate.kv.ReplicaDescriptor
+	68,  // 114: quorate.placement.AdminAnswer.control:type_name -> quorate.placement.ControlAnswer
+	77,  // 115: quorate.placement.Summary.nodes:type_name -> quorate.placement.NodeHealth
+	58,  // 116: quorate.placement.NodeHealth.report:type_name -> quorate.placement.NodeReport
+	117, // [117:117] is the sub-list for method output_type
+	117, // [117:117] is the sub-list for method input_type
+	117, // [117:117] is the sub-list for extension type_name
+	117, // [117:117] is the sub-list for extension extendee
+	0,   // [0:117] is the sub-list for field type_name
 }
 
 func init() { file_placement_metapb_meta_proto_init() }
@@ -7115,7 +7296,7 @@ func file_placement_metapb_meta_proto_init() {
 		(*Command_DropKeyspace)(nil),
 		(*Command_SettleKeyspace)(nil),
 	}
-	file_placement_metapb_meta_proto_msgTypes[57].OneofWrappers = []any{
+	file_placement_metapb_meta_proto_msgTypes[59].OneofWrappers = []any{
 		(*AdminRequest_Summary)(nil),
 		(*AdminRequest_Transfer)(nil),
 		(*AdminRequest_Shard)(nil),
@@ -7127,7 +7308,7 @@ func file_placement_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_placement_metapb_meta_proto_rawDesc), len(file_placement_metapb_meta_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   70,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

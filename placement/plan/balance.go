@@ -55,7 +55,10 @@ func (v *clusterView) planBalance() {
 			}
 		}
 	}
-	for v.tries > 0 && !v.movesExhausted() && (v.evenRoom(nodes) || v.evenCount(nodes) || v.evenBytes(nodes)) {
+	evenOut := func() bool {
+		return v.evenRoom(nodes) || !v.in.Goal.Active() && (v.evenCount(nodes) || v.evenBytes(nodes))
+	}
+	for v.tries > 0 && !v.movesExhausted() && evenOut() {
 		v.planned++
 	}
 }
@@ -95,7 +98,7 @@ func (v *clusterView) choose(from, to *nodeView) *shardView {
 	off := func(s *shardView) int64 { return max(want-s.bytes, s.bytes-want) }
 	v.tries -= len(from.held)
 	for _, s := range from.held {
-		if !v.movable(s, from, to) || !to.hasSpareRoom(s.bytes, &from.diskView) {
+		if !v.movable(s, from, to) || !to.hasSpareRoom(s.bytes, &from.diskView) || !v.work.toleratesMove(s, from, to) {
 			continue
 		}
 		if best == nil || cmp.Or(cmp.Compare(off(s), off(best)), compareBools(s.leader == from, best.leader == from)) < 0 {
@@ -168,13 +171,16 @@ func (v *clusterView) exchange(from, to *nodeView) bool {
 	swap := from.target && v.cfg.MovesPerNode-max(from.moves, to.moves) >= 2 && v.cfg.MovesPerCluster-v.moves >= 2
 	v.tries -= len(from.held) * (1 + len(to.held))
 	for _, s := range from.held {
-		if !v.movable(s, from, to) || !to.hasSpareRoom(s.bytes, &from.diskView) {
+		if !v.movable(s, from, to) || !to.hasSpareRoom(s.bytes, &from.diskView) || !v.work.toleratesMove(s, from, to) {
 			continue
 		}
 		if from.replicas > to.replicas {
 			consider(s, nil, s.bytes)
 		}
 		for _, q := range to.held {
+			if !v.work.toleratesMove(q, to, from) {
+				continue
+			}
 			if shift := s.bytes - q.bytes; swap && shift > 0 && max(gap/2-shift, shift-gap/2) < best && v.movable(q, to, from) {
 				consider(s, q, shift)
 			}

@@ -14,6 +14,9 @@ func (v *clusterView) splitHelps(s *shardView) bool {
 	if s.load > coreShare*v.cfg.SplitLoad && (!v.sizes.grows || s.leader.replicas < replicasFew) {
 		return true
 	}
+	if splitsByWork(v) {
+		return false // Revise decides
+	}
 	loads := map[*nodeView]float64{} // every replica does the work of its shard's writes
 	for i := range v.shards {
 		for _, n := range v.shards[i].nodes {

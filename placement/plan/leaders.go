@@ -35,7 +35,7 @@ type leadership struct {
 func planLeaders(v *clusterView) []Step {
 	l := newLeaderPlan(v)
 	l.evacuate()
-	if v.balancing() {
+	if v.balancing() && !v.in.Goal.Active() {
 		for len(l.steps) < l.max && l.evenOut() {
 		}
 	}
@@ -140,6 +140,7 @@ func (l *leaderPlan) transfer(s *leadership, to *nodeView) {
 		l.count[from]--
 		l.led[from] = slices.DeleteFunc(l.led[from], func(o *leadership) bool { return o == s })
 	}
+	s.p.leadAt(to)
 	l.count[to]++
 	l.led[to] = append(l.led[to], s)
 	l.steps = append(l.steps, Step{Kind: StepTransfer, Shard: s.p.id, From: kv.NodeID(from.node.Id), To: kv.NodeID(to.node.Id)})
@@ -224,7 +225,7 @@ func (l *leaderPlan) evenOutFrom(most int, came map[*nodeView]hop) bool {
 				}
 				for _, node := range s.may {
 					preferred := node.node.Id == s.p.record.Current.Replicas[0].Node
-					if _, seen := came[node]; seen || preferred != first {
+					if _, seen := came[node]; seen || preferred != first || !l.work.tolerates(s.p.work.lead, queue[0], node) {
 						continue
 					}
 					came[node] = hop{queue[0], s}

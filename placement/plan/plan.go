@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/placement/internal/spread"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
 )
@@ -78,6 +79,8 @@ type Input struct {
 	Leading time.Duration
 	// Unserved has the shards without a leader that lives and is ready, and since when.
 	Unserved map[kv.ShardID]time.Time
+	// Goal is the last result of Revise.
+	Goal spread.Goal
 
 	dryRun bool // plan all transfers of leadership at once, however young the leaders are
 }
@@ -128,6 +131,7 @@ func Next(in Input) []Step {
 	v.carryRecoveries()
 	v.planBoundaries()
 	v.planRepairs()
+	pursueGoal(v)
 	v.planSplits(splitsAtOnce)
 	v.planMerges(v.mergesAtOnce())
 	v.planBalance()

@@ -42,6 +42,7 @@ var problemFinders = []func(*findings){
 	(*findings).slowDisks,
 	(*findings).restartingNodes,
 	(*findings).selfReported,
+	(*findings).indivisibleLoad, // after the overloads that it explains
 	(*findings).clocks,
 	(*findings).disks,
 	(*findings).failedReplicas,

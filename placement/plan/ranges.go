@@ -343,7 +343,7 @@ func (v *clusterView) mergesAtOnce() int {
 // number of shards.
 func (v *clusterView) planMerges(atOnce int) {
 	s := v.in.State
-	if v.sizes.merge == 0 || !v.balancing() {
+	if v.sizes.merge == 0 || !v.balancing() || v.in.Goal.Active() {
 		return
 	}
 	left := min(atOnce, v.freeShards()-len(s.Settings().SplitPoints)-1) - len(s.Merges())
@@ -387,6 +387,9 @@ func (v *clusterView) smallPairs() []pair {
 		if left == nil || right == nil || left.bytes+right.bytes >= v.sizes.merge || left.load+right.load >= cold ||
 			!bytes.Equal(left.record.Current.End, right.record.Current.Start) || v.age(right.record.StickyUntilMs) < 0 ||
 			v.in.State.IsRuleEnd(right.record.Current.Start) {
+			continue
+		}
+		if left.keepsRange(v.sizes.crowded) || right.keepsRange(v.sizes.crowded) {
 			continue
 		}
 		p, room := pair{left: left, right: right}, true

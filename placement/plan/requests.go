@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/quorate-db/quorate/kv"
@@ -92,7 +93,7 @@ func plannedStep(s Step) *metapb.PlannedStep {
 	p := &metapb.PlannedStep{Shard: uint64(s.Shard), From: uint64(s.From), To: uint64(s.To), Bytes: s.Bytes, Reason: s.Why}
 	switch {
 	case s.Kind == StepTransfer && s.Shard != kv.MetaShard:
-		p.Kind, p.Reason = "move-leader", "balance of leaders, or a node that should not lead"
+		p.Kind, p.Reason = "move-leader", cmp.Or(s.Why, "balance of leaders, or a node that should not lead")
 	case s.Kind == StepBeginSplit:
 		p.Kind = "split"
 	case s.Kind == StepBeginMerge:

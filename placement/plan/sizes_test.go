@@ -25,6 +25,7 @@ type sizeWorld struct {
 	t      *testing.T
 	nodes  int
 	disk   int64
+	zones  uint64 // that the nodes are in, in turn; 0 = none
 	level  kv.Level
 	config kv.ClusterConfig
 	shards []*sizedShard // in the order of their keys
@@ -33,6 +34,7 @@ type sizeWorld struct {
 type sizedShard struct {
 	bytes int64
 	nodes []uint64 // the first leads
+	end   int      // of its keys; 0 = its position plus one
 }
 
 // newSizeWorld returns a cluster whose nodes hold so many replicas and bytes on average. Shards differ
@@ -59,6 +61,10 @@ func (w *sizeWorld) input() Input {
 	in := Input{Now: time.UnixMilli(1e12), Health: map[kv.NodeID]Health{}, Leads: make(map[kv.ShardID]Lead, len(w.shards))}
 	for id := uint64(1); id <= uint64(w.nodes); id++ {
 		state.Nodes = append(state.Nodes, &metapb.Node{Id: id, Ordinal: id, State: metapb.NodeState_NODE_ACTIVE})
+		state.Nodes[id-1].Name = fmt.Sprint("n", id)
+		if w.zones > 0 {
+			state.Nodes[id-1].Zone = fmt.Sprint("z", id%w.zones)
+		}
 		in.Health[kv.NodeID(id)] = Health{Liveness: Alive, Steady: true,
 			Report: &metapb.NodeReport{Node: id, DiskFreeBytes: w.disk, Disk: &metapb.DiskReport{Size: w.disk}}}
 	}
@@ -66,7 +72,7 @@ func (w *sizeWorld) input() Input {
 	for i, s := range w.shards {
 		d := &kvpb.ShardDescriptor{Shard: uint64(i) + uint64(kv.FirstDataShard), Generation: 1, Start: start}
 		if i < len(w.shards)-1 {
-			d.End = binary.BigEndian.AppendUint32(nil, uint32(i+1))
+			d.End = binary.BigEndian.AppendUint32(nil, uint32(cmp.Or(s.end, i+1)))
 		}
 		start = d.End
 		replica := &metapb.ReplicaReport{Shard: d.Shard, Incarnation: 1, Role: string(kv.RoleFollower), AppliedIndex: 1, Bytes: s.bytes}
@@ -110,7 +116,7 @@ func (w *sizeWorld) settle() map[StepKind]int {
 			switch s := w.shards[i]; step.Kind {
 			case StepBeginSplit:
 				s.bytes /= 2
-				after[i] = []*sizedShard{s, {s.bytes, slices.Clone(s.nodes)}}
+				after[i] = []*sizedShard{s, {bytes: s.bytes, nodes: slices.Clone(s.nodes)}}
 			case StepBeginMerge:
 				s.bytes, after[i+1] = s.bytes+w.shards[i+1].bytes, nil
 			case StepBeginMove:

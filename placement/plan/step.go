@@ -73,6 +73,7 @@ type Step struct {
 	Bytes   int64                 // that a move copies, or a split or a recovery reads
 	Why     string                // in words; of what begins something
 	Text    string                // what it does, in words; "" = by its kind
+	ForGoal bool                  // it leads to Input.Goal, and Text becomes an event
 
 	Recovery *metapb.Recovery
 	Keyspace *metapb.ShardRequest

@@ -21,6 +21,7 @@ type clusterView struct {
 	in     *Input
 	cfg    kv.ClusterConfig
 	sizes  shardSizes
+	work   workView
 	nodes  []*nodeView // members, in order of registration
 	byID   map[uint64]*nodeView
 	shards []shardView // of all shards, by id
@@ -44,6 +45,7 @@ type nodeView struct {
 	bytes    int64
 	moves    int // that it takes part in
 	diskView
+	cpu  cpuView
 	held []*shardView // filled when balancing needs it
 }
 
@@ -53,6 +55,7 @@ type shardView struct {
 	id     kv.ShardID
 	bytes  int64 // of one replica
 	load   float64
+	work   shardWork
 	leader *nodeView // settled, alive and ready; nil = none
 	busy   bool      // something is under way or planned
 	nodes  []*nodeView
@@ -93,6 +96,7 @@ func newClusterView(in *Input) *clusterView {
 		node.leaving += max(node.counted-node.bytes, 0)
 	}
 	v.sizes = v.chooseSizes()
+	v.work = viewWork(v)
 	return v
 }
 
@@ -217,11 +221,16 @@ func (v *clusterView) accountPlanned(s *shardView, add, remove *nodeView) {
 	if add != nil {
 		add.replicas++
 		add.bytes += s.bytes
+		add.cpu.work += s.work.each
 	}
 	if remove != nil {
 		remove.replicas--
 		remove.bytes -= s.bytes
 		remove.leaving += s.bytes
+		remove.cpu.work -= s.work.each
+		if remove == s.work.carrier {
+			s.leadAt(add)
+		}
 	}
 	v.account(s, add, remove)
 }
