@@ -46,7 +46,7 @@ bench-compare: build ## Quorate beside etcd; writes bench/results/etcd.md. BENCH
 	./scripts/bench-compare.sh $(BENCH)
 
 bench-scale: build ## both on 3 to 12 small machines (as root); writes bench/results/scale.md
-	./scripts/bench-compare.sh -suites scale,keyspaces,overload,floods $(BENCH)
+	./scripts/bench-compare.sh -suites growth,scale,keyspaces,overload,floods $(BENCH)
 
 bench-regions: ## round trips of requests between distant regions, on this machine
 	$(GO) test -count=1 -v -tags blackbox,regions -run TestBenchRegions ./test/blackbox

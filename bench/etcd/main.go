@@ -58,7 +58,7 @@ func parseOptions(args []string) (options, error) {
 	f.IntVar(&o.port, "port", 21000, "the lowest port to listen on")
 	f.StringVar(&o.root, "write", "", "the repository whose results and charts are replaced; empty = print only")
 	f.StringVar(&o.profiles, "profiles", "", "folder for CPU profiles of Quorate's nodes")
-	f.StringVar(&o.suites, "suites", "small,large,port", "what to measure: small, large, port, scale, keyspaces, overload, floods")
+	f.StringVar(&o.suites, "suites", "small,large,port", "what to measure: small, large, port, growth, scale, keyspaces, overload, floods")
 	f.StringVar(&o.only, "only", "", "only systems whose name matches this regular expression")
 	f.StringVar(&o.load, "load", "", "only loads whose name matches this regular expression")
 	f.BoolVar(&o.quick, "quick", false, "one short round, with fewer loads and sizes of clusters")

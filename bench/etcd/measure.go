@@ -16,6 +16,9 @@ import (
 // measure runs all systems in turn, in several rounds. After an error it returns what it has.
 func (s suite) measure(ctx context.Context, o options) (*results, error) {
 	res := newResults(s.loads)
+	if s.ownMeasure != nil {
+		return res, s.ownMeasure(ctx, o, res)
+	}
 	for round := range o.rounds {
 		for _, sys := range s.systems {
 			loads := slices.DeleteFunc(slices.Clone(s.loads), func(l load) bool { return !matches(l.name, sys.loads) })

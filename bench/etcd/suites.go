@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"slices"
 
 	"github.com/quorate-db/quorate/internal/bench"
@@ -20,6 +21,8 @@ type suite struct {
 	loads   []load
 	share   float64 // of a core, for each process; 0 = no limit
 	tables  func(*results, options) string
+	// ownMeasure, if not nil, replaces the rounds in which the systems take turns.
+	ownMeasure func(context.Context, options, *results) error
 
 	chartFile string // in docs/internals; empty = none
 	chart     func(*results) string
@@ -58,7 +61,7 @@ func workload(name string) bench.Workload {
 }
 
 func suites(o options) []suite {
-	all := []suite{smallSuite(o), largeSuite(o), portSuite(o), scaleSuite(o), keyspacesSuite(o), overloadSuite(o), floodsSuite(o)}
+	all := []suite{smallSuite(o), largeSuite(o), portSuite(o), growthSuite(), scaleSuite(o), keyspacesSuite(o), overloadSuite(o), floodsSuite(o)}
 	for i := range all {
 		all[i].loads = slices.DeleteFunc(all[i].loads, func(l load) bool { return l.thorough && o.quick || !matches(l.name, o.load) })
 	}

@@ -62,6 +62,7 @@ type running struct {
 	connect   func(shared bool) (watchDriver, error)
 	endpoints []string // of the HTTP API; nil if clients use etcd's
 	pids      []int
+	cluster   *localcluster.Cluster // nil for etcd
 	stop      func() error
 }
 
@@ -70,6 +71,7 @@ type quorateSpec struct {
 	name      string
 	binary    string // empty: that of the options
 	machines  int
+	spare     int // machines that may be added later
 	shards    int // at first; they split and merge as by default
 	keyspaces int // if there are any, clientv3 uses their etcd ports
 	args      []string
@@ -89,7 +91,8 @@ func withShards(name string, shards int) string {
 
 func (q quorateSpec) system(o options) system {
 	return system{name: q.name, start: func(ctx context.Context, dir string) (*running, error) {
-		base, err := freePorts(o.port, (2+q.keyspaces)*q.machines)
+		most := q.machines + q.spare
+		base, err := freePorts(o.port, (2+q.keyspaces)*most)
 		if err != nil {
 			return nil, err
 		}
@@ -101,12 +104,12 @@ func (q quorateSpec) system(o options) system {
 			}
 			args = append(slices.Clone(args), "--cpu-profile-dir", folder)
 		}
-		ports := keyspacePorts{first: base + 2*q.machines, machines: q.machines, keyspaces: q.keyspaces}
+		ports := keyspacePorts{first: base + 2*most, machines: q.machines, keyspaces: q.keyspaces}
 		c := localcluster.New(localcluster.Options{
-			Binary: cmp.Or(q.binary, o.quorate), Nodes: q.machines, HTTPPort: base, PeerPort: base + q.machines, DataDir: dir,
+			Binary: cmp.Or(q.binary, o.quorate), Nodes: q.machines, HTTPPort: base, PeerPort: base + most, DataDir: dir,
 			Shards: q.shards, ReplicationFactor: nodes, ExtraArgs: args, NodeArgs: ports.flags,
 		})
-		r := &running{stop: func() error {
+		r := &running{cluster: c, stop: func() error {
 			ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 			defer cancel()
 			return c.StopAll(ctx)

@@ -37,6 +37,7 @@ type results struct {
 	loads   []load
 	systems []string
 	byLoad  map[string]map[string][]figure // load, then system
+	growths []growth                       // of the suite growth, by load
 }
 
 func newResults(loads []load) *results {
