@@ -146,7 +146,6 @@ spec:
             - name: QUORATE_JOIN
               value: "quorate-0.quorate-nodes:7101,quorate-1.quorate-nodes:7101,quorate-2.quorate-nodes:7101,quorate-3.quorate-nodes:7101,quorate-4.quorate-nodes:7101"
             - {name: QUORATE_EXPECT, value: "5"}
-            - {name: QUORATE_SHARDS, value: "8"}
             - {name: QUORATE_CLUSTER_SECRET_FILE, value: /secret/cluster-secret}
             - {name: QUORATE_AUTH, value: "true"}
             - {name: QUORATE_ROOT_TOKEN_FILE, value: /data/root.token}

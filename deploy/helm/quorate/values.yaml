@@ -11,7 +11,7 @@ nodes: 3
 
 # Only for a new cluster. Later, use `quorate config set`.
 initial:
-  shards: 8
+  shards: 1 # the cluster splits it by size and load
   replicationFactor: 3
 
 # Kubernetes does not let an upgrade change these.
