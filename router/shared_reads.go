@@ -60,9 +60,12 @@ func (s *sharedReads) follower(r *Router, d *kvpb.ShardDescriptor, leader kv.Nod
 // read has a follower serve the first attempt of a read, if it is a follower's turn. It returns node 0 if the
 // leader should serve it.
 func (s *sharedReads) read(ctx context.Context, a *attempts, leader kv.NodeID, req *kvpb.ReadRequest) (*kvpb.ReadResponse, kv.NodeID) {
+	if a.tries > 0 || len(req.Gets) == 0 && req.Scan == nil { // callers of an empty read look for the leader
+		return nil, 0
+	}
 	r, d := a.r, a.desc
 	node := s.follower(r, d, leader)
-	if node == 0 || a.tries > 0 {
+	if node == 0 {
 		return nil, 0
 	}
 	wait := r.timing.Attempt/2 + 3*r.farthest(d)
