@@ -111,7 +111,7 @@ func run(ctx context.Context, args []string) error {
 	for _, s := range chosen {
 		o := o
 		if s.share > 0 { // small machines take long to answer all clients once
-			o.warmup, o.duration = 2*o.warmup, o.duration*3/2
+			o.warmup, o.duration = max(2*o.warmup, s.warmup), o.duration*3/2
 		}
 		res, err := s.measure(ctx, o)
 		fmt.Println(s.tables(res, o))

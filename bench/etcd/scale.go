@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
+	"time"
 )
 
 // cluster is a size of Quorate to measure.
@@ -66,6 +67,7 @@ func keyspacesSuite(o options) suite {
 	return suite{
 		name: "keyspaces", file: "scale.md", loads: scaleLoads(512), share: machineShare(), tables: scaleTables,
 		systems: []system{etcd(o, scaleEtcd, programs), spec.system(o)},
+		warmup:  30 * time.Second, // the planner separates the busy replicas
 	}
 }
 

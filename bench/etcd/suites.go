@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/quorate-db/quorate/internal/bench"
 )
@@ -19,7 +20,8 @@ type suite struct {
 	file    string // in bench/results
 	systems []system
 	loads   []load
-	share   float64 // of a core, for each process; 0 = no limit
+	share   float64       // of a core, for each process; 0 = no limit
+	warmup  time.Duration // at least
 	tables  func(*results, options) string
 	// ownMeasure, if not nil, replaces the rounds in which the systems take turns.
 	ownMeasure func(context.Context, options, *results) error

@@ -13,6 +13,9 @@ import (
 // catchUpDelay is how long after a response this node's replica is made to reach what that has shown.
 const catchUpDelay = 20 * time.Millisecond
 
+// catchUpRest is added on a node without a replica, where catching up takes two requests to other nodes.
+const catchUpRest = time.Second
+
 // newestServed is the newest state that the port has shown to a client. This node's replica may not have it yet,
 // because writes and events come from the leader.
 type newestServed struct {
@@ -69,6 +72,9 @@ func (s *Server) catchUp() {
 			// After an error, the next stale read does the same.
 			_, _ = s.shown.readNotBehind(kv.ReadOptions{Consistency: kv.Stale}, func(o kv.ReadOptions) (kv.Served, error) { return s.readStatus(ctx, info.Prefix, o) })
 			cancel()
+			if s.opts.Leader(info.Shard) == 0 {
+				pause.For(s.life, catchUpRest)
+			}
 		}
 	}
 }
