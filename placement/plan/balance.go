@@ -98,7 +98,7 @@ func (v *clusterView) choose(from, to *nodeView) *shardView {
 	off := func(s *shardView) int64 { return max(want-s.bytes, s.bytes-want) }
 	v.tries -= len(from.held)
 	for _, s := range from.held {
-		if !v.movable(s, from, to) || !to.hasSpareRoom(s.bytes, &from.diskView) || !v.work.toleratesMove(s, from, to) {
+		if !v.work.toleratesMove(s, from, to) || !v.movable(s, from, to) || !to.hasSpareRoom(s.bytes, &from.diskView) {
 			continue
 		}
 		if best == nil || cmp.Or(cmp.Compare(off(s), off(best)), compareBools(s.leader == from, best.leader == from)) < 0 {
@@ -171,7 +171,7 @@ func (v *clusterView) exchange(from, to *nodeView) bool {
 	swap := from.target && v.cfg.MovesPerNode-max(from.moves, to.moves) >= 2 && v.cfg.MovesPerCluster-v.moves >= 2
 	v.tries -= len(from.held) * (1 + len(to.held))
 	for _, s := range from.held {
-		if !v.movable(s, from, to) || !to.hasSpareRoom(s.bytes, &from.diskView) || !v.work.toleratesMove(s, from, to) {
+		if !v.work.toleratesMove(s, from, to) || !v.movable(s, from, to) || !to.hasSpareRoom(s.bytes, &from.diskView) {
 			continue
 		}
 		if from.replicas > to.replicas {
