@@ -26,6 +26,7 @@ const reserveLife = 2 * time.Second
 //     and a new one replaces the oldest.
 type connections struct {
 	limits *Limits
+	node   *budgets
 
 	mu      sync.Mutex
 	places  map[net.Conn]*Place
@@ -44,13 +45,10 @@ type client struct {
 	name             string // of the network, for people
 	inside, reserved int    // guarded by connections.mu
 
-	data              budget
-	streams, watches  budget
-	sessions, waiting budget
-	turns             keyspaceTurns
-	bodies, answers   byteBudget
-	pace              pace
-	sawAt             atomic.Int64 // in Unix milliseconds, when activity noted it
+	budgets
+	lines keyspaceLines
+	pace  pace
+	sawAt atomic.Int64 // in Unix milliseconds, when activity noted it
 }
 
 // Place is the place of one connection among those of its node and its client.
@@ -121,13 +119,10 @@ func (a *connections) admit(conn net.Conn) bool {
 	if c == nil {
 		c = &client{
 			network: network, name: nameOf(network),
-			data: budget{max: int64(a.limits.DataPerClient)}, streams: budget{max: int64(a.limits.StreamsPerClient)},
-			watches: budget{max: int64(a.limits.WatchesPerClient)},
-			bodies:  byteBudget{max: a.limits.BodyBytesPerClient}, answers: byteBudget{max: a.limits.AnswerBytesPerClient},
-			sessions: budget{max: SessionsPerClientMax}, waiting: budget{max: WaitingPerClientMax},
-			turns: keyspaceTurns{places: a.limits.DataPerClient, waiting: WaitingPerClientMax},
+			lines: keyspaceLines{places: a.limits.DataPerClient, waiting: WaitingPerClientMax},
 			pace:  newPace(a.limits.LargeBytesPerClient),
 		}
+		c.initClient(a.limits, a.node)
 	}
 	p := &Place{client: c, conn: conn, since: time.Now()}
 	if a.inside >= a.limits.Connections || c.inside >= a.limits.ConnectionsPerClient {

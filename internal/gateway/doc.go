@@ -35,13 +35,14 @@
 //	watch.go, watchroom.go    changes, and reads that wait for one
 //	write.go, fence.go        writes, request ids, writes under a lock
 //	connections.go            connections and client addresses
+//	budgets.go                the node's budgets and each client's shares; see package limit
 //	slots.go                  requests in flight
 //	queue.go                  requests that wait while the node is saturated; see package admission
 //	early.go                  the same, before a request is parsed
 //	park.go                   requests that wait for a shard
 //	turns.go                  requests that wait before they are read
 //	keyspace*.go              keyspaces and their leases
-//	hold.go, bytebudget.go    bytes of bodies and responses in memory
+//	hold.go                   bytes of bodies and responses in memory
 //	room.go, outbox.go        responses that wait for their clients, and clients that have stalled
 //	pace.go, large.go         bytes per second of a client; activity.go says when they are limited
 package gateway

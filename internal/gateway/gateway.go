@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/internal/gateway/limit"
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -49,13 +50,13 @@ type Gateway struct {
 	connections       connections
 	large, largePages largeKeys // values by their keys, and pages by their first keys
 
-	data, control, streams, watches, probes budget
-	sessions, waiting                       budget
-	turns                                   keyspaceTurns
-	outboxes                                outboxes
-	bodies, answers, ranges                 byteBudget
-	parked                                  byteBudget // see memoryOf
-	waitingWrites, queued                   atomic.Int64
+	budgets               // of which each client has a share
+	control, probes       limit.Budget
+	ranges                limit.Budget // see holdRange
+	parked                limit.Budget // see memoryOf
+	lines                 keyspaceLines
+	outboxes              outboxes
+	waitingWrites, queued atomic.Int64
 
 	shutdown
 }
@@ -76,24 +77,19 @@ func New(opts Options) *Gateway {
 	}
 	l := &opts.Limits
 	l.setDefaults()
-	return &Gateway{
-		opts:        opts,
-		connections: connections{limits: l},
-		data:        budget{max: int64(l.DataInFlight)},
-		control:     budget{max: int64(l.ControlInFlight)},
-		streams:     budget{max: int64(l.StreamsInFlight)},
-		watches:     budget{max: int64(l.WatchesInFlight)},
-		probes:      budget{max: int64(l.ProbesInFlight)},
-		sessions:    budget{max: sessionsMax},
-		waiting:     budget{max: waitingMax},
-		turns:       keyspaceTurns{places: l.DataInFlight, waiting: waitingMax},
-		parked:      byteBudget{max: l.AnswerBytesInFlight / 2},
-		bodies:      byteBudget{max: l.BodyBytesInFlight},
-		answers:     byteBudget{max: l.AnswerBytesInFlight},
-		ranges:      byteBudget{max: l.RangeBytes},
-		shutdown:    shutdown{drain: make(chan struct{})},
-		outboxes:    outboxes{further: byteBudget{max: l.AnswerBytesInFlight / 2}, stallTime: l.StallTime},
+	g := &Gateway{
+		opts:     opts,
+		control:  limit.NewBudget(int64(l.ControlInFlight), nil),
+		probes:   limit.NewBudget(int64(l.ProbesInFlight), nil),
+		ranges:   limit.NewBudget(l.RangeBytes, nil),
+		parked:   limit.NewBudget(l.AnswerBytesInFlight/2, nil),
+		lines:    keyspaceLines{places: l.DataInFlight, waiting: waitingMax},
+		outboxes: outboxes{stallTime: l.StallTime},
+		shutdown: shutdown{drain: make(chan struct{})},
 	}
+	g.initNode(l)
+	g.connections = connections{limits: l, node: &g.budgets}
+	return g
 }
 
 // Limits returns the limits in force, with their defaults.
@@ -135,9 +131,10 @@ type Figures struct {
 // Figures returns the present load.
 func (g *Gateway) Figures() Figures {
 	f := Figures{
-		Data: g.data.used(), Control: g.control.used(), Streams: g.streams.used(), Watches: g.watches.used() + g.sessions.used(), Probes: g.probes.used(),
-		WaitingWrites: int(g.waitingWrites.Load()), Queued: int(g.queued.Load()) + g.waiting.used(),
-		BodyBytes: g.bodies.n.Load(), AnswerBytes: g.answers.n.Load(), RangeBytes: g.ranges.n.Load(),
+		Data: int(g.data.Used()), Control: int(g.control.Used()), Streams: int(g.streams.Used()),
+		Watches: int(g.watches.Used()) + int(g.sessions.Used()), Probes: int(g.probes.Used()),
+		WaitingWrites: int(g.waitingWrites.Load()), Queued: int(g.queued.Load()) + int(g.waiting.Used()),
+		BodyBytes: g.bodies.Used(), AnswerBytes: g.answers.Used(), RangeBytes: g.ranges.Used(),
 	}
 	a := &g.connections
 	a.mu.Lock()

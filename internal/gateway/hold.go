@@ -3,18 +3,19 @@ package gateway
 import (
 	"time"
 
+	"github.com/quorate-db/quorate/internal/gateway/limit"
 	"github.com/quorate-db/quorate/kv"
 )
 
 // held is what a request holds of the byte budgets of its node and its client.
 type held struct {
-	bodies  int64  // bytes of bodies
-	answers int64  // bytes of answers
-	ranges  int64  // see holdRange
-	room    room   // of answers
-	changes *Hold  // see shareChanges
-	outbox  Outbox // see Send
-	paced   bool   // what await let through last was counted
+	bodies  int64         // bytes of bodies
+	answers int64         // bytes of answers
+	ranges  int64         // see holdRange
+	room    *limit.Budget // of answers
+	changes *Hold         // see shareChanges
+	outbox  Outbox        // see Send
+	paced   bool          // what await let through last was counted
 
 	uploads      bool // a large body
 	pacedByShard bool // see awaitShard
@@ -67,7 +68,7 @@ func (r *Request) HoldBody(b Body) error {
 // for all of its room at once.
 func (r *Request) reserveBody(b Body) bool {
 	size, whole := b.Size, b.Whole
-	budgets, held := r.bodyBudgets(), r.bodies
+	budget, held := r.bodyBudget(), r.bodies
 	more := size - held
 	if more <= 0 {
 		return true
@@ -76,9 +77,10 @@ func (r *Request) reserveBody(b Body) bool {
 	if size == whole {
 		parts = 1
 	}
-	if held > 0 && budgets.queued() || !budgets.take(more, parts) {
+	bound := func(all int64) int64 { return all / parts }
+	if held > 0 && budget.Queued() || !budget.TakeWithin(more, bound) {
 		if !b.Declared { // it probably needs less than the limit, which may exceed a small budget
-			whole = max(size, min(whole, r.g.bodies.max/2, r.g.opts.Limits.BodyBytesPerClient/2))
+			whole = max(size, min(whole, r.g.bodies.Size()/2, r.g.opts.Limits.BodyBytesPerClient/2))
 		}
 		if more = whole - held; !r.awaitBodyRoom(more, whole > BodyBytesFirst) {
 			return false
@@ -90,38 +92,33 @@ func (r *Request) reserveBody(b Body) bool {
 
 // awaitBodyRoom waits for room for more bytes of the body.
 func (r *Request) awaitBodyRoom(more int64, large bool) (ok bool) {
-	budgets := r.bodyBudgets()
+	budget := r.bodyBudget()
 	if !large {
-		return r.awaitRoom(budgets, more, r.bodies)
+		return r.awaitRoom(budget, more, r.bodies)
 	}
 	r.untimed(func() {
-		ok = r.awaitRoom(budgets, more, r.bodies)
+		ok = r.awaitRoom(budget, more, r.bodies)
 		for ok && shardHeavy(r, r.key, 0) { // since it joined the line
-			budgets.release(more)
-			ok = awaitShard(r, r.key, more) == nil && r.awaitRoom(budgets, more, r.bodies)
+			budget.Release(more)
+			ok = awaitShard(r, r.key, more) == nil && r.awaitRoom(budget, more, r.bodies)
 		}
 	})
 	return ok
 }
 
-// awaitRoom is bytePair.await within the request's deadline.
-func (r *Request) awaitRoom(budgets bytePair, bytes, held int64) bool {
+// awaitRoom is Budget.Await within the request's deadline.
+func (r *Request) awaitRoom(budget *limit.Budget, bytes, held int64) bool {
 	if r.g.opts.Queue.HoldsBytes() { // it waits behind requests that wait for a shard
 		r.ticket.Leave(false)
 	}
 	r.g.queued.Add(1)
 	defer r.g.queued.Add(-1)
 	defer r.awaitAdmission()()
-	return budgets.await(r.ctx, bytes, held)
+	return budget.Await(r.ctx, bytes, held, nil)
 }
 
-// bodyBudgets returns the budgets for the request's body.
-func (r *Request) bodyBudgets() bytePair {
-	if c := r.client; c != nil {
-		return bytePair{&r.g.bodies, &c.bodies}
-	}
-	return bytePair{node: &r.g.bodies}
-}
+// bodyBudget returns the budget for the request's body.
+func (r *Request) bodyBudget() *limit.Budget { return &r.g.budgetsOf(r.info.Place).bodies }
 
 // HoldAnswer counts bytes of an answer to a read until the request ends: a slow
 // reader holds them. What was written is never refused for its answer. Read, MultiGet and Scan
@@ -154,7 +151,7 @@ func (r *Request) DropAnswer() {
 
 func (r *Request) release() {
 	if r.bodies > 0 {
-		r.bodyBudgets().release(r.bodies)
+		r.bodyBudget().Release(r.bodies)
 	}
 	r.DropAnswer()
 	r.DropRange()

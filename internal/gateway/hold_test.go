@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,45 +29,16 @@ func TestPagesShareWhatIsFree(t *testing.T) {
 	if n := r.takePage(nil, 1000); n != 1000 {
 		t.Errorf("a small one: %d", n)
 	}
-	if err := r.settlePage(0, 100); err != nil || r.answers != 100 || g.answers.n.Load() != 100 {
+	if err := r.settlePage(0, 100); err != nil || r.answers != 100 || g.answers.Used() != 100 {
 		t.Errorf("%v: %d bytes are held of a page of 100", err, r.answers)
 	}
 	if err := r.settlePage(100, 17<<20); kv.CodeOf(err) != kv.CodeOverloaded {
 		t.Errorf("a page larger than all that there is: %v", err)
 	}
 	r.End("", "")
-	if n := g.answers.n.Load(); n != 0 {
+	if n := g.answers.Used(); n != 0 {
 		t.Errorf("%d bytes are still held", n)
 	}
-}
-
-func TestByteBudgetServesInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := &byteBudget{max: 10}
-		if !b.take(8) || b.await(t.Context(), 3, 8) {
-			t.Fatal("a request that can never fit was not refused at once")
-		}
-		served := make(chan int64, 3)
-		for i, n := range []int64{9, 6, 1} {
-			go func() {
-				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i+1)*time.Second)
-				defer cancel()
-				if b.await(ctx, n, 0) {
-					served <- n
-				}
-			}()
-			synctest.Wait()
-		}
-		time.Sleep(time.Second) // virtual: the first one gives up
-		synctest.Wait()
-		if len(served) != 0 {
-			t.Fatalf("%d bytes overtook an earlier request", <-served)
-		}
-		b.release(8)
-		if sum := <-served + <-served; sum != 7 || b.n.Load() != 7 {
-			t.Errorf("%d bytes were served, and %d are held", sum, b.n.Load())
-		}
-	})
 }
 
 // The time that a large body waits for room does not count towards the default timeout, but towards one
@@ -80,8 +50,8 @@ func TestBodyOutwaitsTheDefaultTimeout(t *testing.T) {
 			held          bool
 		}{{0, 2 * time.Minute, true}, {0, BodyWaitMax + time.Second, false}, {time.Minute, 2 * time.Minute, false}} {
 			g := New(Options{})
-			g.bodies.take(g.bodies.max)
-			freed := time.AfterFunc(c.busy, func() { g.bodies.release(g.bodies.max) })
+			g.bodies.Take(g.bodies.Size())
+			freed := time.AfterFunc(c.busy, func() { g.bodies.Release(g.bodies.Size()) })
 			var r Request
 			g.Begin(t.Context(), &r, Info{Started: time.Now()})
 			r.Start(c.timeout)

@@ -21,14 +21,16 @@ const RangeBytesMax = 512 << 20
 // by an eighth, so that ranges cannot keep them out.
 func (r *Request) holdRange(n int64, single bool) error {
 	b, more := &r.g.ranges, n-r.ranges
-	limit := b.max
-	if single {
-		limit += b.max / 8
+	bound := func(size int64) int64 {
+		if single {
+			return size + size/8
+		}
+		return size
 	}
 	if more <= 0 || n <= answerBytesSmall {
-		b.n.Add(more)
-	} else if !b.takeWithin(more, limit) {
-		r.g.outboxes.makeRoom(room{bytePair: bytePair{node: b}}, more) // for the next try
+		b.Force(more)
+	} else if !b.TakeWithin(more, bound) {
+		r.g.outboxes.makeRoom(b, more) // for the next try
 		return errResponsesHeld()
 	}
 	r.ranges = n
@@ -38,7 +40,7 @@ func (r *Request) holdRange(n int64, single bool) error {
 // DropRange releases what holdRange has counted.
 func (r *Request) DropRange() {
 	if r.ranges > 0 {
-		r.g.ranges.release(r.ranges)
+		r.g.ranges.Release(r.ranges)
 		r.ranges = 0
 	}
 }

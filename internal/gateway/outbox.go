@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/quorate-db/quorate/internal/gateway/limit"
 )
 
 // A response holds memory and a place among the requests until its client has read it. A client may read
@@ -28,7 +30,6 @@ const (
 
 // outboxes lists the outboxes whose clients have something to read.
 type outboxes struct {
-	further   byteBudget // see room
 	stallTime time.Duration
 
 	mu      sync.Mutex
@@ -45,7 +46,7 @@ type Outbox struct {
 	element *list.Element // nil while nothing waits for the client
 	since   time.Time     // of the last progress
 	abort   func()        // ends the response without closing the connection; may be nil
-	slots   [2]slot
+	slots   [2]*limit.Budget
 	own     Hold // what the request releases itself
 	holds   []*Hold
 }
@@ -55,7 +56,7 @@ type Hold struct {
 	Value any // what is shared
 
 	key   string // "" = not shared
-	room  room
+	room  *limit.Budget
 	bytes int64
 	refs  int // guarded by outboxes.mu
 }
@@ -71,11 +72,11 @@ func (o *Outbox) Hold(key string, bytes int64, build func() any) *Hold {
 	all := &o.g.outboxes
 	h := all.find(key)
 	if h == nil {
-		h = &Hold{key: key, room: room{bytePair: bytePair{node: &o.g.ranges}}, bytes: bytes}
+		h = &Hold{key: key, room: &o.g.ranges, bytes: bytes}
 		if build != nil {
 			h.Value = build()
 		}
-		h.room.force(bytes)
+		h.room.Force(bytes)
 		h = all.share(h)
 		o.g.RangesFull()
 	}
@@ -159,12 +160,12 @@ func (o *Outbox) unlistLocked() {
 }
 
 // bytesLocked returns about how much of a budget the outbox holds.
-func (o *Outbox) bytesLocked(b *byteBudget) (n int64) {
-	if o.own.room.uses(b) {
+func (o *Outbox) bytesLocked(b *limit.Budget) (n int64) {
+	if o.own.room.CountsIn(b) {
 		n = o.own.bytes
 	}
 	for _, h := range o.holds {
-		if h.room.uses(b) {
+		if h.room.CountsIn(b) {
 			n += max(h.bytes/int64(h.refs), 1)
 		}
 	}
@@ -207,30 +208,32 @@ func (all *outboxes) evict(need int64, holds func(*Outbox) int64) (found bool) {
 }
 
 // makeRoom disconnects stalled clients if bytes do not fit, and reports whether it did.
-func (all *outboxes) makeRoom(in room, bytes int64) bool {
-	for _, b := range in.budgets() {
-		if b == nil {
-			continue
-		}
-		if need := b.n.Load() + bytes - b.max; need > 0 {
-			return all.evict(need, func(o *Outbox) int64 { return o.bytesLocked(b) })
-		}
-	}
-	return false
+func (all *outboxes) makeRoom(in *limit.Budget, bytes int64) bool {
+	full, lack := in.Lacks(bytes)
+	return full != nil && all.evictBytes(full, lack)
 }
 
-// takeSlot takes a slot that was not free, if a stalled client has one.
-func (all *outboxes) takeSlot(s slot) bool {
-	full := s.node
-	if s.own != nil && s.own.n.Load() >= s.own.max {
-		full = s.own
+// evictBytes is evict for the bytes that a budget lacks.
+func (all *outboxes) evictBytes(full *limit.Budget, lack int64) bool {
+	return all.evict(lack, func(o *Outbox) int64 { return o.bytesLocked(full) })
+}
+
+// takeSlot takes a place in a budget of requests: a free one, or that of a stalled client.
+func (all *outboxes) takeSlot(b *limit.Budget) bool {
+	if b.Take(1) {
+		return true
 	}
-	return all.evict(1, func(o *Outbox) int64 {
-		if slices.ContainsFunc(o.slots[:], func(has slot) bool { return has.node == full || has.own == full }) {
+	full, _ := b.Lacks(1)
+	if full == nil { // a request has just ended
+		return b.Take(1)
+	}
+	evicted := all.evict(1, func(o *Outbox) int64 {
+		if o.slots[0].CountsIn(full) || o.slots[1].CountsIn(full) {
 			return 1
 		}
 		return 0
-	}) && soon(s.enter)
+	})
+	return evicted && soon(func() bool { return b.Take(1) })
 }
 
 // soon reports whether try succeeds within releaseWait.
@@ -262,7 +265,7 @@ func (all *outboxes) share(h *Hold) *Hold {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if first := all.shared[h.key]; first != nil {
-		h.room.release(h.bytes)
+		h.room.Release(h.bytes)
 		h = first
 	} else if h.key != "" {
 		if all.shared == nil {
@@ -283,7 +286,7 @@ func (all *outboxes) unref(h *Hold) {
 func (all *outboxes) unrefLocked(h *Hold) {
 	if h.refs--; h.refs == 0 {
 		delete(all.shared, h.key)
-		h.room.release(h.bytes)
+		h.room.Release(h.bytes)
 	}
 }
 
@@ -306,9 +309,9 @@ func (all *outboxes) leave(p *Place) {
 
 // RangesFull reports whether the budget of holdRange is used up. If so, it disconnects stalled clients.
 func (g *Gateway) RangesFull() bool {
-	full := g.ranges.free() == 0
+	full := g.ranges.Free() == 0
 	if full {
-		g.outboxes.makeRoom(room{bytePair: bytePair{node: &g.ranges}}, PieceBytes)
+		g.outboxes.makeRoom(&g.ranges, PieceBytes)
 	}
 	return full
 }
@@ -318,7 +321,7 @@ func (r *Request) WaitsIn(o *Outbox) {
 	r.leaveQueue(true)
 	r.g.outboxes.mu.Lock()
 	defer r.g.outboxes.mu.Unlock()
-	o.slots = [2]slot{r.slot, r.stream}
+	o.slots = [2]*limit.Budget{r.slot, r.stream}
 }
 
 // Send writes a response, or a part of one, and then calls flush unless that is nil. If the client stalls
@@ -330,12 +333,13 @@ func (r *Request) Send(w io.Writer, b []byte, flush func() error, abort func()) 
 	}
 	r.leaveQueue(true)
 	if more := int64(len(b)) - r.answers; len(b) > answerBytesSmall && more > 0 { // encoding has made it larger
-		r.responseRoom().force(more)
+		r.responseRoom().Force(more)
 		r.answers += more
 	}
 	all, o := &r.g.outboxes, &r.outbox
 	all.mu.Lock()
-	*o = Outbox{g: r.g, place: r.info.Place, abort: abort, slots: [2]slot{r.slot, r.stream}, own: Hold{room: r.room, bytes: r.answers}}
+	*o = Outbox{g: r.g, place: r.info.Place, abort: abort, own: Hold{room: r.room, bytes: r.answers}}
+	o.slots = [2]*limit.Budget{r.slot, r.stream}
 	if r.changes != nil {
 		o.holds = []*Hold{r.changes}
 	}

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/gateway/limit"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/test/memdata"
 )
@@ -64,7 +65,7 @@ func withReaders(t *testing.T, limits Limits, test func(*readers)) {
 			c.Close()
 		}
 		g.running.Wait()
-		if f := g.Figures(); f.AnswerBytes != 0 || g.outboxes.further.n.Load() != 0 || g.outboxes.waiting.Len()+len(g.outboxes.shared) != 0 {
+		if f := g.Figures(); f.AnswerBytes != 0 || g.further.Used() != 0 || g.outboxes.waiting.Len()+len(g.outboxes.shared) != 0 {
 			t.Errorf("something is still held: %+v", f)
 		}
 	})
@@ -207,7 +208,7 @@ func TestSlowReadersLeaveRoom(t *testing.T) {
 		}
 	})
 	withReaders(t, Limits{}, func(g *readers) {
-		g.outboxes.further.max = 2 << 20
+		g.further = limit.NewBudget(2<<20, &g.answers)
 		for i := range byte(20) {
 			g.start(i%5, stallTime*9/10, download)
 		}

@@ -89,7 +89,7 @@ func TestPaceSurvivesConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := Limits{LargeBytesPerClient: paceRate}
 		l.setDefaults()
-		d := &connections{limits: &l}
+		d := &connections{node: new(budgets), limits: &l}
 		come := func() (*fakeConn, *client) {
 			conn := &fakeConn{addr: &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1}}
 			if !d.admit(conn) {

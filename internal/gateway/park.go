@@ -14,7 +14,7 @@ func newCall(ctx context.Context, r *Request, sender admission.Sender) *admissio
 		Context: ctx, Queue: r.g.opts.Queue, Sender: sender, Ticket: &r.ticket,
 		Memory: (*memoryOf)(r), Bytes: r.held.bytes(), Paced: r.pacedByShard,
 	}
-	if r.slot.node == &r.g.data { // the other budgets are meant for requests that wait
+	if r.slot.CountsIn(&r.g.data) { // the other budgets are meant for requests that wait
 		c.Place = (*placeOf)(r)
 	}
 	if r.info.Turn != nil {
@@ -26,12 +26,9 @@ func newCall(ctx context.Context, r *Request, sender admission.Sender) *admissio
 // placeOf is the admission.Holder of a request's place among those in flight.
 type placeOf Request
 
-func (r *placeOf) Park() {
-	s := r.slot // a copy, because leave clears it
-	s.leave()
-}
+func (r *placeOf) Park() { r.slot.Release(1) }
 
-func (r *placeOf) Resume() { r.slot.force() }
+func (r *placeOf) Resume() { r.slot.Force(1) }
 
 // memoryOf is the admission.Holder of a request's body and of the room for its response. They move to a budget of
 // their own if they fit, so that the node's memory stays bounded.
@@ -39,19 +36,19 @@ type memoryOf Request
 
 func (r *memoryOf) Park() {
 	r.info.Turn.noteParked(1)
-	r.bytesParked = r.g.parked.take(r.bodies + r.answers)
+	r.bytesParked = r.g.parked.Take(r.bodies + r.answers)
 	if r.bytesParked {
-		(*Request)(r).bodyBudgets().release(r.bodies)
-		r.room.release(r.answers)
+		(*Request)(r).bodyBudget().Release(r.bodies)
+		r.room.Release(r.answers)
 	}
 }
 
 func (r *memoryOf) Resume() {
 	r.info.Turn.noteParked(-1)
 	if r.bytesParked {
-		room{bytePair: (*Request)(r).bodyBudgets()}.force(r.bodies)
-		r.room.force(r.answers)
-		r.g.parked.release(r.bodies + r.answers)
+		(*Request)(r).bodyBudget().Force(r.bodies)
+		r.room.Force(r.answers)
+		r.g.parked.Release(r.bodies + r.answers)
 	}
 }
 
@@ -64,7 +61,7 @@ func shardHeavy(r *Request, key []byte, more int64) bool {
 		return false
 	}
 	free, waiting := q.BytesFree(r.g.shardOf(key))
-	return free == 0 || waiting && r.uploads && r.bodyBudgets().nearlyFull(more)
+	return free == 0 || waiting && r.uploads && r.bodyBudget().NearlyFull(more)
 }
 
 // awaitShard holds a request back while shardHeavy, before it takes memory for a key. It would otherwise stand

@@ -124,7 +124,7 @@ func TestRequestsForALostShardLeaveAllBudgetsToOthers(t *testing.T) {
 			close(data.over)
 			clients.Wait()
 			g.Leave(conn)
-			if f := g.Figures(); f != (Figures{}) || g.parked.n.Load() != 0 {
+			if f := g.Figures(); f != (Figures{}) || g.parked.Used() != 0 {
 				t.Errorf("%s has left behind: %+v", waiting, f)
 			}
 		})
@@ -173,7 +173,7 @@ func TestUploadsForAWaitingShardLeaveRoomWhileTheyAreRead(t *testing.T) {
 			})
 			time.Sleep(100 * time.Millisecond)
 		}
-		if free := g.bodies.free(); free != g.bodies.max/4 {
+		if free := g.bodies.Free(); free != g.bodies.Size()/4 {
 			t.Errorf("%d bytes are free", free)
 		}
 		others.End(true)

@@ -107,18 +107,19 @@ func (g *Gateway) shardOf(key []byte) kv.ShardID {
 // whileWaiting counts the request among those that wait, instead of those in flight. Otherwise a flood
 // would fill the budget of its address, and other tokens from there would never reach the queue.
 func (r *Request) whileWaiting(wait func() error) error {
-	line := r.g.lineOf(r.info.Place)
-	if !line.enter() {
+	line := &r.g.budgetsOf(r.info.Place).waiting
+	if !line.Take(1) {
 		return errLineFull()
 	}
-	defer line.leave()
+	defer line.Release(1)
 	defer r.awaitAdmission()()
 	before := r.slot
-	r.slot.leave()
-	if err := wait(); err != nil || before.node == nil {
+	before.Release(1)
+	r.slot = nil
+	if err := wait(); err != nil {
 		return err
 	}
-	if !before.enter() {
+	if !before.Take(1) {
 		return refuse(kv.CodeOverloaded, "too many requests in flight at this node, or from this address")
 	}
 	r.slot = before

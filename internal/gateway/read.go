@@ -78,7 +78,7 @@ func (r *Request) holdValue(key []byte, opts kv.ReadOptions, reading kv.Reading)
 			return reading, nil
 		}
 		r.DropAnswer() // not 0 if the value has grown during the wait
-		if !r.responseRoom().queued() && r.resize(size) {
+		if !r.responseRoom().Queued() && r.resize(size) {
 			return reading, nil
 		}
 		r.Allow(transferTimeout)

@@ -60,7 +60,7 @@ func (r *Request) StreamPage(req kv.ScanRequest, first bool) (kv.Page, error) {
 	if r.g.Draining() {
 		return kv.Page{}, &kv.Error{Code: kv.CodeDraining, Detail: "the node is going out of service; go on at another"}
 	}
-	if first && r.stream.halfFull() && r.g.opts.Queue.Unavailable(r.g.shardOf(firstKey(req))) {
+	if first && r.stream.HalfFull() && r.g.opts.Queue.Unavailable(r.g.shardOf(firstKey(req))) {
 		return kv.Page{}, refuse(kv.CodeOverloaded, "too many streams wait for an unavailable shard; see 'quorate problems'")
 	}
 	if r.DropAnswer(); !first {
@@ -120,10 +120,7 @@ func firstKey(req kv.ScanRequest) []byte {
 
 // takePage returns how many bytes a page may have, at most want, and counts them.
 func (r *Request) takePage(key []byte, want int64) int64 {
-	free := r.g.answers.free()
-	if c := r.client; c != nil {
-		free = min(free, c.answers.free())
-	}
+	free := r.g.budgetsOf(r.info.Place).answers.Free()
 	r.pacedByShard = true
 	if q := r.g.opts.Queue; q.HoldsBytes() {
 		if ofShard, waiting := q.BytesFree(r.g.shardOf(key)); waiting {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/internal/gateway/limit"
 	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -23,44 +24,42 @@ const (
 	sessionsMax          = 4 * SessionsPerClientMax
 )
 
-// turns bounds the requests for one keyspace that have left the line. A keyspace is one shard, so its requests
+// keyspaceLine holds the budgets of a node or a client for one keyspace. A keyspace is one shard, so its requests
 // hold up no others while it is unavailable.
-type turns struct {
-	taken   chan struct{}
-	waiting budget
+type keyspaceLine struct {
+	// running counts the requests that have left the line. A client's has no parent: a request that
+	// waits only for the node's no longer counts in its client's line.
+	running limit.Budget
+	waiting limit.Budget
 	parked  atomic.Int32 // requests that have a turn, and wait for the shard
 }
 
-func (t *turns) full() bool { return t != nil && len(t.taken) == cap(t.taken) }
+func (l *keyspaceLine) full() bool { return l != nil && (l.running.Free() == 0 || l.running.Queued()) }
 
-// keyspaceTurns holds the turns of a node or a client, for each keyspace that has a port.
-type keyspaceTurns struct {
+// keyspaceLines holds the lines of a node or a client, for each keyspace that has a port.
+type keyspaceLines struct {
 	places  int // for requests in flight. A keyspace gets half, so that edges without a line still find room
 	waiting int64
 	byName  sync.Map
 }
 
-func (k *keyspaceTurns) of(keyspace string) *turns {
-	t, ok := k.byName.Load(keyspace)
+// of returns the line of a keyspace. For a client, parent is the node's budget of waiting requests.
+func (k *keyspaceLines) of(keyspace string, parent *limit.Budget) *keyspaceLine {
+	l, ok := k.byName.Load(keyspace)
 	if !ok {
-		t, _ = k.byName.LoadOrStore(keyspace, &turns{taken: make(chan struct{}, max(1, k.places/2)), waiting: budget{max: k.waiting}})
+		l, _ = k.byName.LoadOrStore(keyspace, &keyspaceLine{
+			running: limit.NewBudget(int64(max(1, k.places/2)), nil),
+			waiting: limit.NewBudget(k.waiting, parent),
+		})
 	}
-	return t.(*turns)
-}
-
-// lineOf returns a place among the requests that wait.
-func (g *Gateway) lineOf(p *Place) slot {
-	if p == nil {
-		return slot{node: &g.waiting}
-	}
-	return slot{&g.waiting, &p.client.waiting}
+	return l.(*keyspaceLine)
 }
 
 func errLineFull() error { return refuse(kv.CodeOverloaded, "too many requests wait at this node") }
 
 // Turn lets an edge read and serve one request. The zero Turn is none.
 type Turn struct {
-	node, own *turns
+	node, own *keyspaceLine
 	ticket    admission.Ticket
 }
 
@@ -75,11 +74,11 @@ type Caller struct {
 // says HasTurn in the request's Info. ctx ends when the client has left.
 func (g *Gateway) AwaitTurn(ctx context.Context, c Caller) (t Turn, err error) {
 	req := admission.Request{Sender: admission.Sender{Patient: true}, Cost: 1}
-	node := g.turns.of(c.Keyspace)
+	node := g.lines.of(c.Keyspace, nil)
 	t.ticket, err = g.awaitTicket(ctx, c, req)
-	var own *turns
+	var own *keyspaceLine
 	if c.Place != nil {
-		own = c.Place.client.turns.of(c.Keyspace)
+		own = c.Place.client.lines.of(c.Keyspace, &node.waiting)
 	}
 	// The queue is fair, and so it comes first. But a request must not keep its ticket behind others that wait
 	// for their shard.
@@ -88,10 +87,10 @@ func (g *Gateway) AwaitTurn(ctx context.Context, c Caller) (t Turn, err error) {
 		t.ticket.Leave(false)
 	}
 	if own != nil && err == nil {
-		t.own, err = g.awaitIn(ctx, own, node)
+		t.own, err = g.awaitIn(ctx, own)
 	}
 	if err == nil {
-		t.node, err = g.awaitIn(ctx, node, node)
+		t.node, err = g.awaitIn(ctx, node)
 	}
 	if behindParked && err == nil {
 		t.ticket, err = g.awaitTicket(ctx, c, req)
@@ -123,11 +122,11 @@ func (g *Gateway) awaitTicket(ctx context.Context, c Caller, req admission.Reque
 	if ticket, ok := g.opts.Queue.TryEnter(req); ok {
 		return ticket, nil
 	}
-	line := g.lineOf(c.Place)
-	if !line.enter() {
+	line := &g.budgetsOf(c.Place).waiting
+	if !line.Take(1) {
 		return admission.Ticket{}, errLineFull()
 	}
-	defer line.leave()
+	defer line.Release(1)
 	req.Lane, req.Token, req.Keyspace, req.Address = admission.LaneOf(req.Cost), g.tokenName(c.Token), c.Keyspace, c.Place.address()
 	return g.opts.Queue.Enter(ctx, req)
 }
@@ -145,39 +144,31 @@ func (g *Gateway) tokenName(text string) string {
 	return ""
 }
 
-// awaitIn takes one of the turns t, and returns t. Meanwhile it counts in their line, and in that of node.
-func (g *Gateway) awaitIn(ctx context.Context, t, node *turns) (*turns, error) {
-	select {
-	case t.taken <- struct{}{}:
-		return t, nil
-	default:
+// awaitIn waits in a line until the request may run, and returns the line.
+func (g *Gateway) awaitIn(ctx context.Context, l *keyspaceLine) (*keyspaceLine, error) {
+	if !l.running.Queued() && l.running.Take(1) {
+		return l, nil
 	}
-	line := slot{node: &node.waiting}
-	if t != node {
-		line.own = &t.waiting
-	}
-	if !line.enter() {
+	if !l.waiting.Take(1) {
 		return nil, errLineFull()
 	}
-	defer line.leave()
+	defer l.waiting.Release(1)
 	g.queued.Add(1)
 	defer g.queued.Add(-1)
 	ctx, cancel := context.WithTimeout(ctx, kv.RequestTimeoutMax)
 	defer cancel()
-	select {
-	case t.taken <- struct{}{}:
-		return t, nil
-	case <-ctx.Done():
+	if !l.running.Await(ctx, 1, 0, nil) {
 		return nil, refuse(kv.CodeOverloaded, "the request has waited too long for its turn")
 	}
+	return l, nil
 }
 
 // End lets the next request go on; served says that this one has succeeded. It may be called again.
 func (t *Turn) End(served bool) {
 	t.ticket.Leave(served)
-	for _, held := range [...]*turns{t.node, t.own} {
+	for _, held := range [...]*keyspaceLine{t.node, t.own} {
 		if held != nil {
-			<-held.taken
+			held.running.Release(1)
 		}
 	}
 	*t = Turn{}
@@ -204,11 +195,11 @@ func (r *Request) enterPatiently() error {
 	if err == nil || !r.info.Patient || r.reserved {
 		return err
 	}
-	line := r.g.lineOf(r.info.Place)
-	if !line.enter() {
+	line := &r.g.budgetsOf(r.info.Place).waiting
+	if !line.Take(1) {
 		return err
 	}
-	defer line.leave()
+	defer line.Release(1)
 	ctx, cancel := context.WithTimeout(r.life, kv.RequestTimeoutDefault)
 	defer cancel()
 	err = Patiently(ctx, r.enter)
