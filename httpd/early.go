@@ -29,7 +29,7 @@ func (s *Server) earlyRoute(r *http.Request) *endpoint {
 }
 
 // waitEarly lets a request wait for its turn if it may do so early. It reports false if it has refused it.
-func (s *Server) waitEarly(w http.ResponseWriter, r *http.Request, started time.Time) (turn gateway.EarlyTurn, ok bool) {
+func (s *Server) waitEarly(w http.ResponseWriter, r *http.Request, started time.Time) (turn gateway.Turn, ok bool) {
 	e := s.earlyRoute(r)
 	if e == nil || e.find(r.Method) == nil {
 		return turn, true

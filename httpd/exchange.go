@@ -40,7 +40,7 @@ type exchange struct {
 	w      http.ResponseWriter
 	r      *http.Request
 	gate   gateway.Request // the only way to keys, and the request's deadline
-	early  gateway.EarlyTurn
+	early  gateway.Turn
 	method string
 	route  string
 	id     string // of the request
@@ -75,7 +75,7 @@ const bufBytesKept = 64 << 10
 // ServeHTTP answers one request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	started := time.Now()
-	var turn gateway.EarlyTurn
+	var turn gateway.Turn
 	if s.gateway.Crowded() {
 		var ok bool
 		if turn, ok = s.waitEarly(w, r, started); !ok {
@@ -136,7 +136,7 @@ func (s *Server) finish(x *exchange, started time.Time) {
 			x.fail(&kv.Error{Code: kv.CodeInternal, Outcome: kv.OutcomeUnknown, Detail: "see the log of this node"})
 		}
 	}
-	x.early.End()
+	x.early.End(false)
 	ended := x.gate.End(x.code, x.outcome)
 	if f := s.opts.Hooks.Request; f != nil {
 		f(RequestInfo{

@@ -39,8 +39,9 @@
 //	slots.go                  requests in flight
 //	queue.go                  requests that wait while the node is saturated; see package admission
 //	early.go                  the same, before a request is parsed
+//	turn.go                   the way into the admission queue
 //	park.go                   requests that wait for a shard
-//	turns.go                  requests that wait before they are read
+//	lines.go                  requests that wait before they are read
 //	keyspace*.go              keyspaces and their leases
 //	hold.go                   bytes of bodies and responses in memory
 //	room.go, outbox.go        responses that wait for their clients, and clients that have stalled

@@ -20,12 +20,6 @@ type Early struct {
 	Timeout time.Duration // 0 if the client has chosen none
 }
 
-// EarlyTurn is a turn that a request has had before Begin. The zero value is none.
-type EarlyTurn struct{ ticket admission.Ticket }
-
-// End gives up the turn, unless Begin has taken it over.
-func (t *EarlyTurn) End() { t.ticket.Leave(false) }
-
 // Crowded reports whether requests of this node's clients wait for their turn.
 func (g *Gateway) Crowded() bool { return g.opts.Queue.Crowded() }
 
@@ -57,7 +51,7 @@ const newFor = 2 * admission.WaitFirst
 //
 // A refusal here counts as an operation, but does not go into the slow log. So after a success on its connection,
 // a sample of the requests waits later instead. So do all whose head names no key, because they may be renewals.
-func (g *Gateway) WaitEarly(ctx context.Context, e *Early) (t EarlyTurn, refusal *kv.Error) {
+func (g *Gateway) WaitEarly(ctx context.Context, e *Early) (t Turn, refusal *kv.Error) {
 	key := []byte(e.Key)
 	if p := e.Place; p == nil || p.reserved || g.large.size(key) > 0 {
 		return t, nil
@@ -78,9 +72,9 @@ func (g *Gateway) WaitEarly(ctx context.Context, e *Early) (t EarlyTurn, refusal
 	if keyspaceOf := g.opts.KeyspaceOf; keyspaceOf != nil && len(key) > 0 {
 		e.Keyspace = keyspaceOf(key)
 	}
-	ticket, err := g.awaitTicket(ctx, e.Caller, req)
+	err := g.enterQueue(ctx, &t, req, e.Caller, nil)
 	if err == nil {
-		return EarlyTurn{ticket}, nil
+		return t, nil
 	}
 	if sampled {
 		g.opts.Queue.NoteRefusal(e.Place.gone())
@@ -90,10 +84,4 @@ func (g *Gateway) WaitEarly(ctx context.Context, e *Early) (t EarlyTurn, refusal
 		count(Operation{Op: e.Op, Code: refusal.Code, Outcome: refusal.Outcome, Duration: time.Since(e.Started)})
 	}
 	return t, refusal
-}
-
-// takeOver makes an early turn the request's own.
-func (q *queueing) takeOver(t *EarlyTurn) {
-	q.ticket, q.admitted, q.begun = t.ticket, t.ticket.Held(), t.ticket.Held()
-	*t = EarlyTurn{}
 }

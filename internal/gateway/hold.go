@@ -109,7 +109,7 @@ func (r *Request) awaitBodyRoom(more int64, large bool) (ok bool) {
 // awaitRoom is Budget.Await within the request's deadline.
 func (r *Request) awaitRoom(budget *limit.Budget, bytes, held int64) bool {
 	if r.g.opts.Queue.HoldsBytes() { // it waits behind requests that wait for a shard
-		r.ticket.Leave(false)
+		r.turn.ticket.Leave(false)
 	}
 	r.g.queued.Add(1)
 	defer r.g.queued.Add(-1)

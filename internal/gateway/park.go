@@ -11,7 +11,7 @@ import (
 // its shares of the node's budgets to others. The caller must call End before it uses the request again.
 func newCall(ctx context.Context, r *Request, sender admission.Sender) *admission.Call {
 	c := &admission.Call{
-		Context: ctx, Queue: r.g.opts.Queue, Sender: sender, Ticket: &r.ticket,
+		Context: ctx, Queue: r.g.opts.Queue, Sender: sender, Ticket: &r.turn.ticket,
 		Memory: (*memoryOf)(r), Bytes: r.held.bytes(), Paced: r.pacedByShard,
 	}
 	if r.slot.CountsIn(&r.g.data) { // the other budgets are meant for requests that wait
@@ -71,7 +71,7 @@ func awaitShard(r *Request, key []byte, more int64) error {
 	if !shardHeavy(r, key, more) {
 		return nil
 	}
-	r.ticket.Leave(false) // it needs no other: it would wait for that with memory that admitted requests wait for
+	r.turn.ticket.Leave(false) // it needs no other: it would wait for that with memory that admitted requests wait for
 	if r.info.Turn != nil {
 		r.info.Turn.ticket.Leave(false)
 	}

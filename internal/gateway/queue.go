@@ -15,10 +15,16 @@ const checkAfter = 100 * time.Millisecond
 
 // queueing is the state of a request in the node's admission queue.
 type queueing struct {
-	ticket   admission.Ticket
+	turn     Turn
 	admitted bool // it need not wait before its next call of the data plane
 	begun    bool // it has had a turn, and is no longer refused early
 	checked  bool // whether its client has left
+}
+
+// takeOver makes a turn from WaitEarly the request's own.
+func (q *queueing) takeOver(t *Turn) {
+	q.turn, q.admitted, q.begun = *t, t.ticket.Held(), t.ticket.Held()
+	*t = Turn{}
 }
 
 // work describes a call of the data plane.
@@ -69,30 +75,26 @@ func (r *Request) queue(ctx context.Context, w work) (*admission.Call, error) {
 	}
 	sender := r.senderOf(w)
 	if !r.admitted && !r.info.HasTurn {
-		if err := r.awaitTicket(ctx, admission.Request{Sender: sender, Cost: w.cost}); err != nil {
+		if err := r.awaitTurn(ctx, admission.Request{Sender: sender, Cost: w.cost}); err != nil {
 			return nil, err
 		}
 	}
 	// The edge ends a request only some time after its client has closed the connection, because the client
 	// may have closed its own half alone. Such a client still reads the refusal.
-	if r.ticket.Held() && r.ticket.Waited > checkAfter && !r.checked {
-		if r.checked = true; r.info.Place.gone() {
-			return nil, r.ticket.Drop()
+	if r.turn.ticket.Held() && r.turn.ticket.Waited > checkAfter && !r.checked {
+		r.checked = true
+		if r.info.Place.gone() {
+			return nil, r.turn.ticket.Drop()
 		}
 	}
 	return newCall(ctx, r, sender), nil
 }
 
-func (r *Request) awaitTicket(ctx context.Context, req admission.Request) (err error) {
-	q := r.g.opts.Queue
-	if r.ticket, r.admitted = q.TryEnter(req); !r.admitted {
-		req.Shard = r.g.shardOf(r.key)
-		err = r.whileWaiting(func() (err error) {
-			r.ticket, err = q.Enter(ctx, req)
-			return err
-		})
-	}
-	r.admitted, r.begun = err == nil, err == nil || r.begun
+// awaitTurn enters the queue, and records the result.
+func (r *Request) awaitTurn(ctx context.Context, req admission.Request) error {
+	err := r.g.enterQueue(ctx, &r.turn, req, Caller{}, r)
+	r.admitted = err == nil
+	r.begun = r.begun || r.admitted
 	return err
 }
 
@@ -107,23 +109,20 @@ func (g *Gateway) shardOf(key []byte) kv.ShardID {
 // whileWaiting counts the request among those that wait, instead of those in flight. Otherwise a flood
 // would fill the budget of its address, and other tokens from there would never reach the queue.
 func (r *Request) whileWaiting(wait func() error) error {
-	line := &r.g.budgetsOf(r.info.Place).waiting
-	if !line.Take(1) {
-		return errLineFull()
-	}
-	defer line.Release(1)
-	defer r.awaitAdmission()()
-	before := r.slot
-	before.Release(1)
-	r.slot = nil
-	if err := wait(); err != nil {
-		return err
-	}
-	if !before.Take(1) {
-		return refuse(kv.CodeOverloaded, "too many requests in flight at this node, or from this address")
-	}
-	r.slot = before
-	return nil
+	return r.g.countWaiting(r.info.Place, func() error {
+		defer r.awaitAdmission()()
+		before := r.slot
+		before.Release(1)
+		r.slot = nil
+		if err := wait(); err != nil {
+			return err
+		}
+		if !before.Take(1) {
+			return refuse(kv.CodeOverloaded, "too many requests in flight at this node, or from this address")
+		}
+		r.slot = before
+		return nil
+	})
 }
 
 // queueBody lets a large body wait for its turn before it is read.
@@ -138,7 +137,7 @@ func (r *Request) queueBody(b Body) (err error) {
 	r.uploads = true
 	w := work{key: r.key, cost: admission.Cost(1, size)}
 	r.untimed(func() {
-		err = r.awaitTicket(r.ctx, admission.Request{Sender: r.senderOf(w), Cost: w.cost})
+		err = r.awaitTurn(r.ctx, admission.Request{Sender: r.senderOf(w), Cost: w.cost})
 		if err == nil {
 			err = awaitShard(r, r.key, size)
 		}
@@ -149,7 +148,7 @@ func (r *Request) queueBody(b Body) (err error) {
 // leaveQueue gives up the request's turn, before it waits for a change or for its client. It needs
 // another one for its next call of the data plane.
 func (q *queueing) leaveQueue(timed bool) {
-	q.ticket.Leave(timed)
+	q.turn.End(timed)
 	q.admitted = false
 }
 
@@ -157,17 +156,17 @@ func (q *queueing) leaveQueue(timed bool) {
 // meant for tls.Config.GetConfigForClient.
 func (g *Gateway) AwaitHandshake(hello *tls.ClientHelloInfo) error {
 	p := g.PlaceOf(hello.Conn)
-	ticket, err := g.opts.Queue.Enter(hello.Context(), admission.Request{
-		Sender: admission.Sender{Lane: admission.LaneHandshake, Address: p.address()}, Cost: admission.CostHandshake,
-	})
+	var t Turn
+	req := admission.Request{Sender: admission.Sender{Lane: admission.LaneHandshake}, Cost: admission.CostHandshake}
+	err := g.enterQueue(hello.Context(), &t, req, Caller{Place: p}, nil)
 	switch {
 	case err != nil:
 		return err
-	case ticket.Waited > checkAfter && p.gone():
-		return ticket.Drop()
-	case ticket.Waited > 0 && p != nil:
+	case t.ticket.Waited > checkAfter && p.gone():
+		return t.ticket.Drop()
+	case t.ticket.Waited > 0 && p != nil:
 		p.handshakeWaited.Store(true)
 	}
-	context.AfterFunc(hello.Context(), func() { ticket.Leave(true) })
+	context.AfterFunc(hello.Context(), func() { t.End(true) })
 	return nil
 }

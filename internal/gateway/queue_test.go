@@ -185,7 +185,7 @@ func TestFirstRequestSharesTheTurnOfItsHandshake(t *testing.T) {
 		g.opts.Queue.TryEnter(admission.Request{Cost: 1 << 30})
 		for i, want := range []bool{true, false} {
 			turn, refusal := g.WaitEarly(t.Context(), &Early{Caller: Caller{Place: g.PlaceOf(conn)}, Op: kv.ClientGet, Key: "k"})
-			if turn.End(); (refusal == nil) != want {
+			if turn.End(false); (refusal == nil) != want {
 				t.Errorf("request %d: refused: %t", i+1, refusal != nil)
 			}
 		}

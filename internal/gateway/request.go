@@ -19,7 +19,7 @@ type Info struct {
 	HasTurn bool        // the edge has called AwaitTurn, or the request needs none
 	Turn    *Turn       // from AwaitTurn, if the request keeps it until it ends; may be nil
 	Place   *Place      // of its connection; nil = it has none, and only the node's limits apply
-	Early   *EarlyTurn  // may be nil
+	Early   *Turn       // from WaitEarly, which Begin takes over; may be nil
 	Started time.Time   // when it arrived
 
 	ID     string        // from timing.NewID

@@ -57,25 +57,12 @@ func (k *keyspaceLines) of(keyspace string, parent *limit.Budget) *keyspaceLine 
 
 func errLineFull() error { return refuse(kv.CodeOverloaded, "too many requests wait at this node") }
 
-// Turn lets an edge read and serve one request. The zero Turn is none.
-type Turn struct {
-	node, own *keyspaceLine
-	ticket    admission.Ticket
-}
-
-// Caller is what an edge knows of a request that it has not read yet.
-type Caller struct {
-	Place    *Place
-	Token    string // as the client has sent it
-	Keyspace string
-}
-
 // AwaitTurn waits until an edge may read the next request of a connection. The edge must call End, and
 // says HasTurn in the request's Info. ctx ends when the client has left.
 func (g *Gateway) AwaitTurn(ctx context.Context, c Caller) (t Turn, err error) {
 	req := admission.Request{Sender: admission.Sender{Patient: true}, Cost: 1}
 	node := g.lines.of(c.Keyspace, nil)
-	t.ticket, err = g.awaitTicket(ctx, c, req)
+	err = g.enterQueue(ctx, &t, req, c, nil)
 	var own *keyspaceLine
 	if c.Place != nil {
 		own = c.Place.client.lines.of(c.Keyspace, &node.waiting)
@@ -93,7 +80,7 @@ func (g *Gateway) AwaitTurn(ctx context.Context, c Caller) (t Turn, err error) {
 		t.node, err = g.awaitIn(ctx, node)
 	}
 	if behindParked && err == nil {
-		t.ticket, err = g.awaitTicket(ctx, c, req)
+		err = g.enterQueue(ctx, &t, req, c, nil)
 	}
 	if err != nil {
 		t.End(false)
@@ -112,36 +99,9 @@ func (t *Turn) noteParked(n int32) {
 func (g *Gateway) Reweigh(ctx context.Context, t *Turn, c Caller, cost int) (err error) {
 	if cost > 1 {
 		t.ticket.Leave(false)
-		t.ticket, err = g.awaitTicket(ctx, c, admission.Request{Sender: admission.Sender{Patient: true}, Cost: cost})
+		err = g.enterQueue(ctx, t, admission.Request{Sender: admission.Sender{Patient: true}, Cost: cost}, c, nil)
 	}
 	return err
-}
-
-// awaitTicket waits in the admission queue for a caller who is not identified yet.
-func (g *Gateway) awaitTicket(ctx context.Context, c Caller, req admission.Request) (admission.Ticket, error) {
-	if ticket, ok := g.opts.Queue.TryEnter(req); ok {
-		return ticket, nil
-	}
-	line := &g.budgetsOf(c.Place).waiting
-	if !line.Take(1) {
-		return admission.Ticket{}, errLineFull()
-	}
-	defer line.Release(1)
-	req.Lane, req.Token, req.Keyspace, req.Address = admission.LaneOf(req.Cost), g.tokenName(c.Token), c.Keyspace, c.Place.address()
-	return g.opts.Queue.Enter(ctx, req)
-}
-
-// tokenName returns the name of a valid token, otherwise "".
-func (g *Gateway) tokenName(text string) string {
-	if g.Open() {
-		return ""
-	}
-	if table, err := g.opts.Access.Table(); err == nil {
-		if who, _ := table.Find(text, g.opts.Now().UnixMilli()); who != nil {
-			return who.Token.Name
-		}
-	}
-	return ""
 }
 
 // awaitIn waits in a line until the request may run, and returns the line.
@@ -161,17 +121,6 @@ func (g *Gateway) awaitIn(ctx context.Context, l *keyspaceLine) (*keyspaceLine, 
 		return nil, refuse(kv.CodeOverloaded, "the request has waited too long for its turn")
 	}
 	return l, nil
-}
-
-// End lets the next request go on; served says that this one has succeeded. It may be called again.
-func (t *Turn) End(served bool) {
-	t.ticket.Leave(served)
-	for _, held := range [...]*keyspaceLine{t.node, t.own} {
-		if held != nil {
-			held.running.Release(1)
-		}
-	}
-	*t = Turn{}
 }
 
 // Patiently calls try until it ends otherwise than refused for an overload, or until ctx ends.
