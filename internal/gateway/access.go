@@ -22,75 +22,84 @@ const (
 	NeedAdmin                 // to change it
 )
 
+// identity is the part of a Request that knows who the caller is, and decides what the caller may do.
+type identity struct {
+	g          *Gateway
+	need       Need
+	commonName string             // see TokenOfCertificate
+	who        *access.Credential // nil: not identified
+	ops        []access.Op        // scratch
+}
+
 // Token returns the caller's token, nil if there is none.
-func (r *Request) Token() *kv.Token {
-	if r.who == nil {
+func (id *identity) Token() *kv.Token {
+	if id.who == nil {
 		return nil
 	}
-	return &r.who.Token
+	return &id.who.Token
 }
 
 // Known reports whether the caller may learn more than that there is a server.
-func (r *Request) Known() bool { return r.g.Open() || r.who != nil }
+func (id *identity) Known() bool { return id.g.Open() || id.who != nil }
 
-func (r *Request) authorize(token string, noToken error) error {
-	if r.g.Open() {
+func (id *identity) authorize(token string, noToken error) error {
+	if id.g.Open() {
 		return nil
 	}
 	err := noToken
 	if err == nil {
-		err = r.identify(token)
-	} else if r.commonName != "" {
-		err = r.identifyCertificate()
+		err = id.identify(token)
+	} else if id.commonName != "" {
+		err = id.identifyCertificate()
 	}
-	if r.info.Need == NeedNothing {
+	if id.need == NeedNothing {
 		return nil // an invalid token is as good as none
 	}
 	if err != nil {
 		return err
 	}
-	if l := r.who.Limiter; l != nil && !l.AllowN(r.g.opts.Now(), 1) {
+	if l := id.who.Limiter; l != nil && !l.AllowN(id.g.opts.Now(), 1) {
 		return &Refusal{
 			Err:          refuse(kv.CodeOverloaded, "the token may make "+strconv.FormatFloat(float64(l.Limit()), 'g', -1, 64)+" requests a second at each node"),
 			RetrySeconds: int(math.Ceil(1 / float64(l.Limit()))),
 		}
 	}
-	switch r.info.Need {
+	switch id.need {
 	case NeedToken, NeedLastToken, NeedKeys:
 		return nil
 	case NeedView:
-		return r.may(access.Op{Act: access.View})
+		return id.may(access.Op{Act: access.View})
 	case NeedAdmin:
-		return r.may(access.Op{Act: access.Administer})
+		return id.may(access.Op{Act: access.Administer})
 	default:
-		return r.may(access.Op{Act: access.Unlisted})
+		return id.may(access.Op{Act: access.Unlisted})
 	}
 }
 
 // identify finds the caller by the text of a token.
-func (r *Request) identify(text string) error {
-	table, err := r.g.opts.Access.Table()
+func (id *identity) identify(text string) error {
+	table, err := id.g.opts.Access.Table()
 	if err != nil {
-		return r.identifyLast(text, err)
+		return id.identifyLast(text, err)
 	}
-	who, why := table.Find(text, r.g.opts.Now().UnixMilli())
+	who, why := table.Find(text, id.g.opts.Now().UnixMilli())
 	switch why {
 	case access.Unknown:
 		return unauthenticated("the token is unknown or was revoked")
 	case access.Expired:
 		return unauthenticated("the token has expired")
 	}
-	r.who = who
+	id.who = who
 	return nil
 }
 
 // identifyCertificate finds the caller by the common name of its certificate.
-func (r *Request) identifyCertificate() error {
-	table, err := r.g.opts.Access.Table()
+func (id *identity) identifyCertificate() error {
+	table, err := id.g.opts.Access.Table()
 	if err != nil {
 		return err
 	}
-	if r.who = table.FindCertificate(r.commonName, r.g.opts.Now().UnixMilli()); r.who == nil {
+	if id.who = table.FindCertificate(id.commonName, id.g.opts.Now().UnixMilli()); id.who == nil {
 		return refuse(kv.CodeForbidden, "no token stands for this certificate")
 	}
 	return nil
@@ -98,11 +107,11 @@ func (r *Request) identifyCertificate() error {
 
 // identifyLast is identify on a node whose tokens are out of date. It returns stale unless the request
 // allows that and the token was valid: an unknown one may have been created since.
-func (r *Request) identifyLast(text string, stale error) error {
-	if last, ok := r.g.opts.Access.(LastAccess); ok && r.info.Need == NeedLastToken {
-		r.who, _ = last.LastTable().Find(text, r.g.opts.Now().UnixMilli())
+func (id *identity) identifyLast(text string, stale error) error {
+	if last, ok := id.g.opts.Access.(LastAccess); ok && id.need == NeedLastToken {
+		id.who, _ = last.LastTable().Find(text, id.g.opts.Now().UnixMilli())
 	}
-	if r.who == nil {
+	if id.who == nil {
 		return stale
 	}
 	return nil
@@ -119,12 +128,12 @@ func forbidden(needs string) error {
 }
 
 // may returns an error unless the caller's token allows all of the operations.
-func (r *Request) may(ops ...access.Op) error {
-	if r.g.Open() {
+func (id *identity) may(ops ...access.Op) error {
+	if id.g.Open() {
 		return nil
 	}
 	for i := range ops {
-		if r.who == nil || !r.who.Policy.Allows(ops[i]) {
+		if id.who == nil || !id.who.Policy.Allows(ops[i]) {
 			return forbidden(ops[i].Needs())
 		}
 	}
@@ -132,24 +141,24 @@ func (r *Request) may(ops ...access.Op) error {
 }
 
 // StillAllowed checks, during a long request, that the caller's token is still valid.
-func (r *Request) StillAllowed() error {
-	if r.g.Open() {
+func (id *identity) StillAllowed() error {
+	if id.g.Open() {
 		return nil
 	}
-	table, err := r.g.opts.Access.Table()
+	table, err := id.g.opts.Access.Table()
 	switch {
 	case err != nil:
 		return err
-	case r.who == nil || !table.Holds(r.who, r.g.opts.Now().UnixMilli()):
+	case id.who == nil || !table.Holds(id.who, id.g.opts.Now().UnixMilli()):
 		return unauthenticated("the token was revoked or has expired")
 	}
 	return nil
 }
 
 // mayRead returns an error unless the caller may read all keys of the ranges.
-func (r *Request) mayRead(spans ...kv.Span) error {
+func (id *identity) mayRead(spans ...kv.Span) error {
 	for _, s := range spans {
-		if err := r.may(access.Op{Act: access.Read, Ranged: true, Key: s.Start, End: s.End}); err != nil {
+		if err := id.may(access.Op{Act: access.Read, Ranged: true, Key: s.Start, End: s.End}); err != nil {
 			return err
 		}
 	}
@@ -161,11 +170,18 @@ const opsKept = 64
 
 // mayAll returns an error unless the caller may do all of the operations, which are in its scratch
 // memory.
-func (r *Request) mayAll(ops []access.Op) error {
-	err := r.may(ops...)
+func (id *identity) mayAll(ops []access.Op) error {
+	err := id.may(ops...)
 	clear(ops)
 	if cap(ops) <= opsKept {
-		r.ops = ops[:0]
+		id.ops = ops[:0]
 	}
 	return err
 }
+
+// MayRead returns an error unless the caller may read all keys of a range.
+func (id *identity) MayRead(keys kv.Span) error { return id.mayRead(keys) }
+
+// TokenOfCertificate makes Admit identify a caller without a token by the common name of its
+// certificate, which the edge has verified.
+func (id *identity) TokenOfCertificate(commonName string) { id.commonName = commonName }

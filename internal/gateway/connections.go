@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/gateway/limit"
 	"github.com/quorate-db/quorate/internal/socket"
 )
 
@@ -47,7 +48,7 @@ type client struct {
 
 	budgets
 	lines keyspaceLines
-	pace  pace
+	pace  limit.ByteRate
 	sawAt atomic.Int64 // in Unix milliseconds, when activity noted it
 }
 
@@ -120,7 +121,7 @@ func (a *connections) admit(conn net.Conn) bool {
 		c = &client{
 			network: network, name: nameOf(network),
 			lines: keyspaceLines{places: a.limits.DataPerClient, waiting: WaitingPerClientMax},
-			pace:  newPace(a.limits.LargeBytesPerClient),
+			pace:  limit.NewByteRate(a.limits.LargeBytesPerClient),
 		}
 		c.initClient(a.limits, a.node)
 	}
@@ -192,8 +193,8 @@ func (a *connections) removeLocked(p *Place) {
 // would reset its limit with a new connection.
 func (a *connections) forgetLocked(c *client) {
 	owes := time.Duration(0)
-	if c.pace.rate > 0 {
-		owes = c.pace.owes(time.Now())
+	if c.pace.Limited() {
+		owes = c.pace.Owes(time.Now())
 	}
 	if owes == 0 {
 		delete(a.clients, c.network)

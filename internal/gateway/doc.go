@@ -25,6 +25,23 @@
 //  3. A request that does not say what it needs is denied.
 //  4. Errors are *kv.Error, or wrap one.
 //
+// # The order of waits
+//
+// A request may wait for a turn in the admission queue, for its client's pace, and for bytes. Each wait
+// comes before the work that it limits, so there are two orders:
+//
+//	large upload   turn, pace, bytes of bodies    reading the body is already work
+//	large read     bytes of answers, pace, turn   the value needs room before it is fetched
+//
+// They do not deadlock:
+//
+//   - The pace is never held. Its credit returns with time, whatever other requests do.
+//   - Bodies and answers have separate budgets. An upload that has a turn never waits for the bytes
+//     of a read that waits for a turn.
+//   - A read gives up its turn and its answers before it waits for room; see awaitResponse.
+//   - A small body is read before its turn, so an upload may wait for bytes whose holder waits for a
+//     turn. The queue breaks that cycle: a turn stops counting after two epochs (its invariant 3).
+//
 // # Files
 //
 //	gateway.go, limits.go     the Gateway, its options and figures

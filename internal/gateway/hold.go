@@ -8,14 +8,18 @@ import (
 )
 
 // held is what a request holds of the byte budgets of its node and its client.
+// Its methods count; those of Request wait for room.
 type held struct {
+	g      *Gateway
+	shares *budgets
+
 	bodies  int64         // bytes of bodies
 	answers int64         // bytes of answers
 	ranges  int64         // see holdRange
 	room    *limit.Budget // of answers
 	changes *Hold         // see shareChanges
 	outbox  Outbox        // see Send
-	paced   bool          // what await let through last was counted
+	paced   bool          // what awaitPace let through last was counted
 
 	uploads      bool // a large body
 	pacedByShard bool // see awaitShard
@@ -52,7 +56,7 @@ func (r *Request) HoldBody(b Body) error {
 	if err := r.queueBody(b); err != nil {
 		return err
 	}
-	if err := r.await(r.ctx, b.Size-max(paceFree, b.Have)); err != nil {
+	if err := r.awaitPace(r.ctx, b.Size-max(paceFree, b.Have)); err != nil {
 		return err
 	}
 	if !r.reserveBody(b) {
@@ -118,21 +122,21 @@ func (r *Request) awaitRoom(budget *limit.Budget, bytes, held int64) bool {
 }
 
 // bodyBudget returns the budget for the request's body.
-func (r *Request) bodyBudget() *limit.Budget { return &r.g.budgetsOf(r.info.Place).bodies }
+func (h *held) bodyBudget() *limit.Budget { return &h.shares.bodies }
 
 // HoldAnswer counts bytes of an answer to a read until the request ends: a slow
 // reader holds them. What was written is never refused for its answer. Read, MultiGet and Scan
 // count what they return; this is for what an edge puts together otherwise.
-func (r *Request) HoldAnswer(n int64) error {
+func (h *held) HoldAnswer(n int64) error {
 	if n <= answerBytesSmall {
 		return nil
 	}
-	return r.countResponse(n)
+	return h.countResponse(n)
 }
 
-func (r *Request) countResponse(n int64) error {
-	grow := func() bool { return r.resize(r.answers + n) }
-	if !grow() && !(r.g.outboxes.makeRoom(r.room, n) && soon(grow)) {
+func (h *held) countResponse(n int64) error {
+	grow := func() bool { return h.resize(h.answers + n) }
+	if !grow() && !(h.g.outboxes.makeRoom(h.room, n) && soon(grow)) {
 		return errResponsesHeld()
 	}
 	return nil
@@ -143,16 +147,16 @@ func errResponsesHeld() error {
 }
 
 // DropAnswer releases the answers that the request holds: the edge has sent or discarded them.
-func (r *Request) DropAnswer() {
-	if r.answers > 0 {
-		r.resize(0)
+func (h *held) DropAnswer() {
+	if h.answers > 0 {
+		h.resize(0)
 	}
 }
 
-func (r *Request) release() {
-	if r.bodies > 0 {
-		r.bodyBudget().Release(r.bodies)
+func (h *held) release() {
+	if h.bodies > 0 {
+		h.bodyBudget().Release(h.bodies)
 	}
-	r.DropAnswer()
-	r.DropRange()
+	h.DropAnswer()
+	h.DropRange()
 }

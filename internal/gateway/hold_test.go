@@ -11,7 +11,8 @@ import (
 // Pages get shorter as more of them are created concurrently, until there is no space.
 func TestPagesShareWhatIsFree(t *testing.T) {
 	g := New(Options{Limits: Limits{AnswerBytesInFlight: 16 << 20, AnswerBytesPerClient: 16 << 20}})
-	r := &Request{g: g}
+	var r Request
+	g.Begin(t.Context(), &r, Info{})
 	if n := r.takePage(nil, kv.ScanBytesMax); n != 2<<20 {
 		t.Fatalf("the first has %d bytes", n)
 	}

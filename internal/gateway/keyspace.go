@@ -11,21 +11,21 @@ import (
 
 // MaySee reports whether the caller may know of the keyspace with these keys: it may read them all, or
 // look at the cluster.
-func (r *Request) MaySee(keys kv.Span) bool {
-	return r.mayRead(keys) == nil || r.may(access.Op{Act: access.View}) == nil
+func (id *identity) MaySee(keys kv.Span) bool {
+	return id.mayRead(keys) == nil || id.may(access.Op{Act: access.View}) == nil
 }
 
 // MayUse reports whether the caller may read any key of a keyspace, and so has business with its leases.
-func (r *Request) MayUse(keys kv.Span) bool {
-	return r.may(access.Op{Act: access.Read, Ranged: true, Any: true, Key: keys.Start, End: keys.End}) == nil
+func (id *identity) MayUse(keys kv.Span) bool {
+	return id.may(access.Op{Act: access.Read, Ranged: true, Any: true, Key: keys.Start, End: keys.End}) == nil
 }
 
 // limitLeases tells the shard which keys the caller may write, if a transaction uses a lease. Before
 // kv.Level4, only a writer of the whole keyspace changes leases.
-func (r *Request) limitLeases(txn *kvpb.Txn) {
+func (id *identity) limitLeases(txn *kvpb.Txn) {
 	for op := range kv.OpsOf(txn) {
-		if op.GetLease() != 0 && r.who != nil && r.g.Level() >= kv.Level4 {
-			txn.Writable = r.who.Policy.Writable()
+		if op.GetLease() != 0 && id.who != nil && id.g.Level() >= kv.Level4 {
+			txn.Writable = id.who.Policy.Writable()
 			return
 		}
 	}

@@ -19,8 +19,8 @@ const RangeBytesMax = 512 << 20
 // holdRange makes the request hold n bytes of a response that cannot be divided, until DropRange or its
 // end. Small ones always fit, because their number is limited. Those of single keys may exceed the budget
 // by an eighth, so that ranges cannot keep them out.
-func (r *Request) holdRange(n int64, single bool) error {
-	b, more := &r.g.ranges, n-r.ranges
+func (h *held) holdRange(n int64, single bool) error {
+	b, more := &h.g.ranges, n-h.ranges
 	bound := func(size int64) int64 {
 		if single {
 			return size + size/8
@@ -30,18 +30,18 @@ func (r *Request) holdRange(n int64, single bool) error {
 	if more <= 0 || n <= answerBytesSmall {
 		b.Force(more)
 	} else if !b.TakeWithin(more, bound) {
-		r.g.outboxes.makeRoom(b, more) // for the next try
+		h.g.outboxes.makeRoom(b, more) // for the next try
 		return errResponsesHeld()
 	}
-	r.ranges = n
+	h.ranges = n
 	return nil
 }
 
 // DropRange releases what holdRange has counted.
-func (r *Request) DropRange() {
-	if r.ranges > 0 {
-		r.g.ranges.Release(r.ranges)
-		r.ranges = 0
+func (h *held) DropRange() {
+	if h.ranges > 0 {
+		h.g.ranges.Release(h.ranges)
+		h.ranges = 0
 	}
 }
 
@@ -149,18 +149,11 @@ func (g *Gateway) ReadUnchecked(ctx context.Context, prefix []byte, req *kvpb.Re
 	return data.ReadKeyspace(ctx, prefix, req, opts)
 }
 
-// MayRead returns an error unless the caller may read all keys of a range.
-func (r *Request) MayRead(keys kv.Span) error { return r.mayRead(keys) }
-
 // WatchUnchecked is Watch for an edge that serves many watches from one. It does not ask the policy: the
 // edge passes on only changes in ranges for which MayRead has agreed.
 func (g *Gateway) WatchUnchecked(ctx context.Context, req kv.WatchRequest) iter.Seq2[kv.Changes, error] {
 	return g.opts.Data.Watch(ctx, req)
 }
-
-// TokenOfCertificate makes Admit identify a caller without a token by the common name of its
-// certificate, which the edge has verified.
-func (r *Request) TokenOfCertificate(commonName string) { r.commonName = commonName }
 
 // RenewLeases renews leases of the keyspace with a prefix, many in one log entry, and answers in their order.
 // It sends all entries at once. Each renewal counts as an operation.

@@ -140,7 +140,8 @@ func Patiently(ctx context.Context, try func() error) error {
 
 // enterPatiently is enter, but waits for a place if Info.Patient asks for that.
 func (r *Request) enterPatiently() error {
-	err := r.enter()
+	enter := func() error { return r.enter(&r.info) }
+	err := enter()
 	if err == nil || !r.info.Patient || r.reserved {
 		return err
 	}
@@ -151,7 +152,7 @@ func (r *Request) enterPatiently() error {
 	defer line.Release(1)
 	ctx, cancel := context.WithTimeout(r.life, kv.RequestTimeoutDefault)
 	defer cancel()
-	err = Patiently(ctx, r.enter)
+	err = Patiently(ctx, enter)
 	r.info.Started = time.Now() // its deadline counts from here
 	return err
 }

@@ -1,87 +1,14 @@
 package gateway
 
 import (
-	"context"
-	"errors"
 	"net"
 	"net/netip"
-	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
 const paceRate = 1 << 20
-
-// TestPace: the first request does not wait, however much it takes; others wait until
-// that is paid, one after the other, and go on when some of it is given back.
-func TestPace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p, begin := newPace(paceRate), time.Now()
-		after := func(want time.Duration, bytes int64) {
-			t.Helper()
-			if err := p.enter(t.Context(), bytes); err != nil {
-				t.Fatal(err)
-			}
-			if got := time.Since(begin).Round(time.Millisecond); got != want {
-				t.Errorf("%d bytes were taken after %s, want %s", bytes, got, want)
-			}
-		}
-		after(0, 1)
-		after(0, paceCredit+2*paceRate-1)
-		if c := p.credit(time.Now()); c != 0 {
-			t.Errorf("credit %d in debt", c)
-		}
-		after(2*time.Second, 3*paceRate)
-		time.Sleep(time.Second)
-		go func() { time.Sleep(time.Second); p.add(-paceRate) }()
-		after(4*time.Second, paceRate) // it would have been after 5
-		time.Sleep(time.Hour)
-		begin = time.Now()
-		after(0, paceCredit) // an hour without saves no more than the credit
-
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		p.add(5 * paceRate)
-		before := p.owes(time.Now())
-		if err := p.enter(ctx, paceRate); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a request that cannot wait: %v", err)
-		}
-		if owes := p.owes(time.Now()); owes != before-time.Second {
-			t.Errorf("a request that was refused took bytes: owes %s", owes)
-		}
-	})
-}
-
-// TestPaceInOrder: waiting requests continue in order of arrival, at the configured rate.
-func TestPaceInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p, begin := newPace(paceRate), time.Now()
-		p.add(paceCredit)
-		var mu sync.Mutex
-		var order []int
-		var wg sync.WaitGroup
-		for i := range 10 {
-			wg.Go(func() {
-				if err := p.enter(t.Context(), paceRate); err != nil {
-					t.Error(err)
-				}
-				mu.Lock()
-				defer mu.Unlock()
-				order = append(order, i)
-			})
-			synctest.Wait()
-		}
-		wg.Wait()
-		if !slices.IsSorted(order) || len(order) != 10 {
-			t.Errorf("order %v", order)
-		}
-		if took := time.Since(begin).Round(10 * time.Millisecond); took != 9*time.Second {
-			t.Errorf("10 MiB at 1 MiB/s took %s, want 9 s", took)
-		}
-	})
-}
 
 // TestPaceSurvivesConnections: a client that reconnects keeps its debt, and is forgotten when
 // the debt is paid.
@@ -98,7 +25,7 @@ func TestPaceSurvivesConnections(t *testing.T) {
 			return conn, d.places[conn].client
 		}
 		conn, first := come()
-		first.pace.add(2 * paceRate)
+		first.pace.Add(2 * paceRate)
 		d.leave(conn)
 		time.Sleep(time.Second)
 		conn, second := come()

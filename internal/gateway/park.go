@@ -15,7 +15,7 @@ func newCall(ctx context.Context, r *Request, sender admission.Sender) *admissio
 		Memory: (*memoryOf)(r), Bytes: r.held.bytes(), Paced: r.pacedByShard,
 	}
 	if r.slot.CountsIn(&r.g.data) { // the other budgets are meant for requests that wait
-		c.Place = (*placeOf)(r)
+		c.Place = (*placeOf)(&r.slots)
 	}
 	if r.info.Turn != nil {
 		c.Ticket = &r.info.Turn.ticket
@@ -24,11 +24,11 @@ func newCall(ctx context.Context, r *Request, sender admission.Sender) *admissio
 }
 
 // placeOf is the admission.Holder of a request's place among those in flight.
-type placeOf Request
+type placeOf slots
 
-func (r *placeOf) Park() { r.slot.Release(1) }
+func (s *placeOf) Park() { s.slot.Release(1) }
 
-func (r *placeOf) Resume() { r.slot.Force(1) }
+func (s *placeOf) Resume() { s.slot.Force(1) }
 
 // memoryOf is the admission.Holder of a request's body and of the room for its response. They move to a budget of
 // their own if they fit, so that the node's memory stays bounded.
@@ -38,7 +38,7 @@ func (r *memoryOf) Park() {
 	r.info.Turn.noteParked(1)
 	r.bytesParked = r.g.parked.Take(r.bodies + r.answers)
 	if r.bytesParked {
-		(*Request)(r).bodyBudget().Release(r.bodies)
+		r.bodyBudget().Release(r.bodies)
 		r.room.Release(r.answers)
 	}
 }
@@ -46,7 +46,7 @@ func (r *memoryOf) Park() {
 func (r *memoryOf) Resume() {
 	r.info.Turn.noteParked(-1)
 	if r.bytesParked {
-		(*Request)(r).bodyBudget().Force(r.bodies)
+		r.bodyBudget().Force(r.bodies)
 		r.room.Force(r.answers)
 		r.g.parked.Release(r.bodies + r.answers)
 	}

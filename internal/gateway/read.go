@@ -21,7 +21,7 @@ func (r *Request) get(ctx context.Context, key []byte, opts kv.ReadOptions) (kv.
 		return kv.Reading{}, err
 	}
 	known := r.g.large.size(key) // after the check: the wait would reveal that the key exists
-	if err := r.await(ctx, known-paceFree); err != nil {
+	if err := r.awaitPace(ctx, known-paceFree); err != nil {
 		return kv.Reading{}, err
 	}
 	var reading kv.Reading

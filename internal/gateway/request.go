@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/access"
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 )
@@ -29,25 +28,29 @@ type Info struct {
 
 // Request is one request from Begin to End. One goroutine uses it. The edge owns its memory and may
 // use that again after End, so a request allocates little.
+//
+// Each embedded part has one job, and uses no other part. Request itself has the operations and the
+// waits, which need several parts.
 type Request struct {
 	g    *Gateway
 	info Info
 
+	identity
 	deadline
 	slots
 	held
 	timed
 	queueing
-	who    *access.Credential // nil: not identified
-	ops    []access.Op        // scratch
-	waited bool               // see Operation
-
-	commonName string // see TokenOfCertificate
+	waited bool // see Operation
 }
 
 // Begin makes r a new request. ctx ends when the client has left. The edge must call End.
 func (g *Gateway) Begin(ctx context.Context, r *Request, info Info) {
 	r.g, r.info, r.life = g, info, ctx
+	shares := g.budgetsOf(info.Place)
+	r.identity.g, r.need = g, info.Need
+	r.slots.g, r.slots.shares = g, shares
+	r.held.g, r.held.shares = g, shares
 	if info.Early != nil {
 		r.takeOver(info.Early)
 	}
@@ -102,7 +105,7 @@ func (r *Request) End(code kv.Code, outcome kv.Outcome) Summary {
 	denied := code == kv.CodeUnauthenticated || code == kv.CodeForbidden
 	administers := r.entered && r.info.Need == NeedAdmin && r.info.Changes
 	s := Summary{Audit: denied || administers, Token: r.Token(), Waited: r.waited, Slow: slow}
-	*r = Request{ops: r.ops}
+	*r = Request{identity: identity{ops: r.ops}}
 	return s
 }
 

@@ -3,15 +3,15 @@ package gateway
 import "github.com/quorate-db/quorate/internal/gateway/limit"
 
 // responseRoom returns the budget for the request's responses. It stays the same while the request holds any.
-func (r *Request) responseRoom() *limit.Budget {
-	if r.answers == 0 {
-		own := r.g.budgetsOf(r.info.Place)
-		r.room = &own.answers
-		if own.answers.Used() > 0 && own.answers.Size() <= r.g.further.Size() {
-			r.room = &own.further
+func (h *held) responseRoom() *limit.Budget {
+	if h.answers == 0 {
+		own := h.shares
+		h.room = &own.answers
+		if own.answers.Used() > 0 && own.answers.Size() <= h.g.further.Size() {
+			h.room = &own.further
 		}
 	}
-	return r.room
+	return h.room
 }
 
 // awaitResponse counts n bytes in place of the responses that the request holds, and waits for room for
@@ -39,13 +39,13 @@ func (r *Request) awaitResponse(key []byte, n int64) error {
 }
 
 // resize makes the request hold n bytes of responses if that needs no wait, and reports whether it does.
-func (r *Request) resize(n int64) bool {
-	in, more := r.responseRoom(), n-r.answers
+func (h *held) resize(n int64) bool {
+	in, more := h.responseRoom(), n-h.answers
 	if more > 0 && !in.Take(more) {
 		return false
 	} else if more < 0 {
 		in.Release(-more)
 	}
-	r.answers = n
+	h.answers = n
 	return true
 }

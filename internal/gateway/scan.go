@@ -119,17 +119,17 @@ func firstKey(req kv.ScanRequest) []byte {
 }
 
 // takePage returns how many bytes a page may have, at most want, and counts them.
-func (r *Request) takePage(key []byte, want int64) int64 {
-	free := r.g.budgetsOf(r.info.Place).answers.Free()
-	r.pacedByShard = true
-	if q := r.g.opts.Queue; q.HoldsBytes() {
-		if ofShard, waiting := q.BytesFree(r.g.shardOf(key)); waiting {
+func (h *held) takePage(key []byte, want int64) int64 {
+	free := h.shares.answers.Free()
+	h.pacedByShard = true
+	if q := h.g.opts.Queue; q.HoldsBytes() {
+		if ofShard, waiting := q.BytesFree(h.g.shardOf(key)); waiting {
 			free = min(free, ofShard)
 		}
 	}
 	n := min(want, free/pageShare)
-	if n < pageBytesLeast || !r.resize(r.answers+n) {
-		r.g.outboxes.makeRoom(r.responseRoom(), want)
+	if n < pageBytesLeast || !h.resize(h.answers+n) {
+		h.g.outboxes.makeRoom(h.responseRoom(), want)
 		return min(want, pageBytesLeast)
 	}
 	return n
@@ -137,11 +137,11 @@ func (r *Request) takePage(key []byte, want int64) int64 {
 
 // settlePage counts the real size of a page instead of what takePage counted. It is usually less,
 // or much more if the first item is large. held is what was held before.
-func (r *Request) settlePage(held, used int64) error {
-	if more := held + used - r.answers; more > 0 {
-		return r.HoldAnswer(more)
+func (h *held) settlePage(held, used int64) error {
+	if more := held + used - h.answers; more > 0 {
+		return h.HoldAnswer(more)
 	}
-	r.resize(held + used)
+	h.resize(held + used)
 	return nil
 }
 

@@ -18,6 +18,9 @@ const (
 
 // slots are the places that a request has among those in flight.
 type slots struct {
+	g      *Gateway
+	shares *budgets
+
 	client   *client       // nil where the connection has no place
 	slot     *limit.Budget // of its class, or of a watch; nil = none
 	stream   *limit.Budget // in addition
@@ -27,30 +30,30 @@ type slots struct {
 
 // Reserved reports, after Admit, whether the request came by a connection of the reserve. The edge
 // closes such a connection after one response, also after a refusal.
-func (r *Request) Reserved() bool { return r.reserved }
+func (s *slots) Reserved() bool { return s.reserved }
 
 // enter finds a place for a request among those of its class.
-func (r *Request) enter() error {
-	p := r.info.Place
-	node, own := r.g.classBudgets(r.info.Class, p)
-	keys := r.info.Class != ClassControl && r.info.Class != ClassProbe
-	r.reserved = p != nil && p.reserved
-	if keys && r.reserved {
+func (s *slots) enter(info *Info) error {
+	p := info.Place
+	node, own := s.g.classBudgets(info.Class, p)
+	keys := info.Class != ClassControl && info.Class != ClassProbe
+	s.reserved = p != nil && p.reserved
+	if keys && s.reserved {
 		return refuse(kv.CodeOverloaded, "too many connections to this node; those beyond serve no keys")
 	}
-	if !r.g.outboxes.takeSlot(own) {
+	if !s.g.outboxes.takeSlot(own) {
 		if own != node && node.Free() > 0 && own.Free() == 0 {
 			return refuse(kv.CodeOverloaded, "too many requests in flight from this address")
 		}
 		return refuse(kv.CodeOverloaded, "too many requests in flight at this node")
 	}
 	if p != nil {
-		r.client = p.client
-		if keys && p.client.pace.rate > 0 {
-			r.g.connections.activity.note(p.client, r.info.Started)
+		s.client = p.client
+		if keys && p.client.pace.Limited() {
+			s.g.connections.activity.note(p.client, info.Started)
 		}
 	}
-	r.slot, r.entered = own, true
+	s.slot, s.entered = own, true
 	return nil
 }
 
@@ -68,38 +71,38 @@ func (g *Gateway) classBudgets(class Class, p *Place) (node, own *limit.Budget) 
 	}
 }
 
-func (r *Request) leave() {
-	r.stream.Release(1)
-	r.slot.Release(1)
-	r.stream, r.slot = nil, nil
+func (s *slots) leave() {
+	s.stream.Release(1)
+	s.slot.Release(1)
+	s.stream, s.slot = nil, nil
 }
 
 // EnterStream has the request count as a stream too, until it ends. That is for requests that last,
 // such as those that wait for events. It reports false if there are too many.
-func (r *Request) EnterStream() bool {
-	b := &r.g.budgetsOf(r.info.Place).streams
-	if !r.g.outboxes.takeSlot(b) {
+func (s *slots) EnterStream() bool {
+	b := &s.shares.streams
+	if !s.g.outboxes.takeSlot(b) {
 		return false
 	}
-	r.stream = b
+	s.stream = b
 	return true
 }
 
 // EnterWatch has a request for keys count as a watch instead, until it ends. Watches would otherwise
 // leave no room for other requests.
-func (r *Request) EnterWatch() error {
-	b := &r.g.budgetsOf(r.info.Place).watches
-	if !r.g.outboxes.takeSlot(b) {
+func (s *slots) EnterWatch() error {
+	b := &s.shares.watches
+	if !s.g.outboxes.takeSlot(b) {
 		return refuse(kv.CodeOverloaded, "too many watches at this node")
 	}
-	r.slot.Release(1)
-	r.slot = b
+	s.slot.Release(1)
+	s.slot = b
 	return nil
 }
 
 // leaveWatch gives a request that has waited the place back that it had before EnterWatch.
-func (r *Request) leaveWatch(before *limit.Budget) {
-	r.slot.Release(1)
-	r.slot = before
+func (s *slots) leaveWatch(before *limit.Budget) {
+	s.slot.Release(1)
+	s.slot = before
 	before.Force(1)
 }

@@ -39,35 +39,35 @@ func (r *Request) startTimeline() {
 
 // About names the request's key before the request is admitted or its body is read: for the slow log, and so that
 // an upload waits with those for the same shard. The key must not change before End.
-func (r *Request) About(key []byte) { r.key = key }
+func (t *timed) About(key []byte) { t.key = key }
 
 // reach notes that the request has been read, and goes on to a key.
-func (r *Request) reach(key []byte) {
-	if !r.received {
-		r.key, r.received = key, true
-		r.timeline.Lap(timing.Receive)
+func (t *timed) reach(key []byte) {
+	if !t.received {
+		t.key, t.received = key, true
+		t.timeline.Lap(timing.Receive)
 	}
 }
 
 // reachTxn is reach for a transaction.
-func (r *Request) reachTxn(txn *kvpb.Txn) {
+func (t *timed) reachTxn(txn *kvpb.Txn) {
 	for _, ops := range [...][]*kvpb.Op{txn.GetThen(), txn.GetOtherwise()} {
 		if len(ops) > 0 && len(ops[0].GetKey()) > 0 {
-			r.reach(ops[0].Key)
+			t.reach(ops[0].Key)
 			return
 		}
 	}
 	for g := range kv.GuardsOf(txn) {
-		r.reach(g.GetKey())
+		t.reach(g.GetKey())
 	}
 }
 
 // awaitAdmission begins a wait for one of the node's budgets. The function that it returns ends the wait.
-func (r *Request) awaitAdmission() (end func()) {
-	if !r.received {
-		r.timeline.Lap(timing.Receive)
+func (t *timed) awaitAdmission() (end func()) {
+	if !t.received {
+		t.timeline.Lap(timing.Receive)
 	}
-	return func() { r.timeline.Lap(timing.Admission) }
+	return func() { t.timeline.Lap(timing.Admission) }
 }
 
 // Phases returns where the request's time has gone so far. It is empty unless the request is an operation
@@ -82,7 +82,7 @@ func (r *Request) Phases() timing.Phases {
 
 // Sent notes that a part of a stream was sent. The client sets that pace, so the time does not make the
 // request slow.
-func (r *Request) Sent() { r.timeline.Lap(timing.Wait) }
+func (t *timed) Sent() { t.timeline.Lap(timing.Wait) }
 
 // report passes an operation that has ended to the tracer, and to the slow log if it was slow.
 func (r *Request) report(code kv.Code, took time.Duration) (slow bool) {

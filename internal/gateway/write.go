@@ -112,16 +112,16 @@ func (r *Request) txnLater(txn *kvpb.Txn, w *Write, id *kvpb.RequestID) (kv.Writ
 }
 
 // mayRun returns an error unless the caller may do all that the transactions may do.
-func (r *Request) mayRun(txns ...*kvpb.Txn) error {
-	if r.g.Open() {
+func (id *identity) mayRun(txns ...*kvpb.Txn) error {
+	if id.g.Open() {
 		return nil
 	}
-	ops := r.ops[:0]
+	ops := id.ops[:0]
 	for _, txn := range txns {
-		r.limitLeases(txn)
+		id.limitLeases(txn)
 		ops = access.AppendTxn(ops, txn)
 	}
-	return r.mayAll(ops)
+	return id.mayAll(ops)
 }
 
 // Batch applies independent transactions, each of one operation with conditions on the existence or the

@@ -1,5 +1,5 @@
 // Package limit counts what the clients of a node use: a Budget bounds requests or bytes that are
-// held at once. The package knows nothing of requests or connections.
+// held at once, and a ByteRate bounds bytes per second.
 //
 // # Invariants
 //
