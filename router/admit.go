@@ -55,8 +55,8 @@ func (r *Router) admit(ctx context.Context, op Op, shard kv.ShardID, s *routerpb
 	a := &admitted{ticket: ticket, needsLeader: needsLeader}
 	a.call = admission.Call{Context: ctx, Queue: r.queue, Origin: admission.FromPeer, Ticket: &a.ticket, Place: &r.handlers}
 	step := admission.Step{Shard: shard}
-	if needsLeader && r.describe != nil {
-		step.Idle = r.distance(r.describe(shard), r.self, r.self)
+	if needsLeader && r.queue != nil && r.queue.Describe != nil {
+		step.Idle = r.distance(r.queue.Describe(shard), r.self, r.self)
 	}
 	a.visit, _ = admission.Begin(&a.call, step) // only a first attempt is refused
 	return a, nil

@@ -148,9 +148,6 @@ type Options struct {
 	// RoundTrip returns the measured round trip to a node, and reports whether the node answers. It
 	// must be cheap. If nil, all nodes are equally near.
 	RoundTrip func(kv.NodeID) (time.Duration, bool)
-	// Describe returns the descriptor of a shard, nil if it is not known. It must be cheap. If it is nil, the
-	// majorities of forwarded requests count as near.
-	Describe func(kv.ShardID) *kvpb.ShardDescriptor
 	// History returns the cluster's setting of that name. The shorter it is, the more often watches
 	// of quiet ranges advance. If nil, they advance once a minute.
 	History func() time.Duration
@@ -197,7 +194,6 @@ type network struct {
 	roundTrip func(kv.NodeID) (time.Duration, bool)
 	queue     *admission.Queue     // for their requests
 	delay     func() time.Duration // queue.Delay
-	describe  func(kv.ShardID) *kvpb.ShardDescriptor
 }
 
 // ownReplicas gives access to this node's replicas.
@@ -213,7 +209,7 @@ func New(o Options) *Router {
 		self:        o.Self,
 		ownReplicas: ownReplicas{o.Local, o.Propose, o.Expirer},
 		shards:      o.Map,
-		network:     network{peers: o.Peers, roundTrip: o.RoundTrip, queue: o.Queue, delay: o.Queue.Delay, describe: o.Describe},
+		network:     network{peers: o.Peers, roundTrip: o.RoundTrip, queue: o.Queue, delay: o.Queue.Delay},
 		now:         o.Now,
 		check:       o.Check,
 		log:         o.Logger,

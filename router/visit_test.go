@@ -64,7 +64,7 @@ func TestForwardedWriteHoldsNoPlaceWhileADistantMajorityStoresIt(t *testing.T) {
 		r.queue, r.handlers.limits.ForwardsMax = admission.New(nil), 1
 		defer r.queue.Close()
 		r.roundTrip = func(kv.NodeID) (time.Duration, bool) { return 300 * time.Millisecond, true }
-		r.describe = func(id kv.ShardID) *kvpb.ShardDescriptor { return c.shards[id].desc }
+		r.queue.Describe = func(id kv.ShardID) *kvpb.ShardDescriptor { return c.shards[id].desc }
 		c.propose = func(kv.NodeID, kv.ShardID) error {
 			time.Sleep(300 * time.Millisecond)
 			return nil

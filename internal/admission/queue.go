@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/kv/kvpb"
 )
 
 const (
@@ -43,6 +44,11 @@ type Request struct {
 // Queue admits the work that a node does for clients. It is safe for concurrent use. A nil Queue admits
 // everything at once.
 type Queue struct {
+	// Describe returns the descriptor of a shard, nil if it is not known. The router derives Step.Idle of
+	// forwarded requests from it; if it is nil, their majorities count as near. It must be cheap, and
+	// be set before the first request.
+	Describe func(kv.ShardID) *kvpb.ShardDescriptor
+
 	yield func() // returns when all that is runnable has had its turn
 
 	waiters  sync.Pool

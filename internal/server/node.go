@@ -157,6 +157,7 @@ func (n *Node) open(ctx context.Context) error {
 	}
 	n.control.Register()
 	local := n.shards.Local(n.disk.Admit, n.Level)
+	n.queue.Describe = n.describeShard
 	n.router = router.New(router.Options{
 		Self:    n.identity.Node(),
 		Local:   local,
@@ -171,7 +172,6 @@ func (n *Node) open(ctx context.Context) error {
 		Queue:   n.queue,
 
 		RoundTrip: n.relay().RoundTrip,
-		Describe:  n.describeShard,
 		History:   n.history,
 		Expirer:   local.Expirer(),
 	})
