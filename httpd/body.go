@@ -112,7 +112,7 @@ func (x *exchange) drainBody() {
 	if rc.Flush() != nil {
 		return
 	}
-	if x.code == kv.CodeOverloaded && x.s.gateway.Starved() {
+	if x.code == kv.CodeOverloaded && x.s.gateway.CPUSaturated() {
 		_ = rc.SetReadDeadline(time.Now()) // or net/http reads up to 256 KiB by itself
 		return
 	}

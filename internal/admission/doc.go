@@ -20,7 +20,7 @@
 //	queue.go    entering and leaving
 //	wait.go     how long a request waits
 //	flow.go     whose turn it is
-//	company.go  requests for one shard go together
+//	batch.go    requests for one shard go together
 //	limit.go    how much runs at once
 //	sample.go   the timer that measures the load
 //	sender.go   who a request is from, and what it costs

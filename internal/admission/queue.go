@@ -308,11 +308,11 @@ func (q *Queue) startLocked(l *line, cost int) {
 	q.limiter.peak = max(q.limiter.peak, int(l.load()))
 }
 
-// dispatchLocked admits the waiting requests for which there is room, each with its company.
+// dispatchLocked admits the waiting requests for which there is room, each with a batch for its shard.
 func (q *Queue) dispatchLocked(now time.Time) {
 	for i := range q.lines {
 		for l := &q.lines[i]; l.waiting.Load() > 0 && q.roomLocked(l); {
-			for w := range l.flows.next(now).withCompany(now) {
+			for w := range l.flows.next(now).sameShardBatch(now) {
 				w.remove()
 				l.waiting.Add(-1)
 				q.startLocked(l, w.cost)

@@ -33,7 +33,7 @@ func TestRequestsForOneShardGoTogether(t *testing.T) {
 		turns := 0
 		for ; len(root.children) > 0; turns++ {
 			first := root.next(now)
-			for w := range first.withCompany(now) {
+			for w := range first.sameShardBatch(now) {
 				if w.remove(); w.shard != first.shard {
 					t.Fatalf("shard %d goes with shard %d", w.shard, first.shard)
 				}
@@ -45,7 +45,7 @@ func TestRequestsForOneShardGoTogether(t *testing.T) {
 	}
 }
 
-func TestCompanyGainsNoShare(t *testing.T) {
+func TestBatchGainsNoShare(t *testing.T) {
 	onNode(t, func(t *testing.T, n *node) {
 		together, alone := n.send(8*capacity, overShards("a"), n.write), n.send(8*capacity, from(Sender{Token: "b"}), n.write)
 		time.Sleep(20 * time.Second)

@@ -23,16 +23,16 @@ type Early struct {
 // Crowded reports whether requests of this node's clients wait for their turn.
 func (g *Gateway) Crowded() bool { return g.opts.Queue.Crowded() }
 
-// starvedFrom is the delay of the scheduler from which a node no longer reads the bodies of refused requests.
-const starvedFrom = 50 * time.Millisecond
+// saturatedFrom is the delay of the scheduler from which a node no longer reads the bodies of refused requests.
+const saturatedFrom = 50 * time.Millisecond
 
-// Starved reports whether the node is so short of CPU time that it should not read the bodies of refused requests.
-func (g *Gateway) Starved() bool { return g.opts.Queue.Delay() > starvedFrom }
+// CPUSaturated reports whether the node is so short of CPU time that it should not read the bodies of refused requests.
+func (g *Gateway) CPUSaturated() bool { return g.opts.Queue.Delay() > saturatedFrom }
 
-// Abandoned reports whether a starved node should spend no time on a new connection, because its client has
+// Abandoned reports whether a saturated node should spend no time on a new connection, because its client has
 // closed it already. That counts as a request whose client has left.
 func (g *Gateway) Abandoned(conn net.Conn) bool {
-	if !g.Starved() || !closedByClient(conn) {
+	if !g.CPUSaturated() || !closedByClient(conn) {
 		return false
 	}
 	g.opts.Queue.NoteAbandoned()
