@@ -3,13 +3,12 @@ package raftnode
 import (
 	"time"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 )
 
 const (
-	// waitsPerMessage is about how often a message, or a write to the log, waits for a processor on its way.
-	waitsPerMessage = 10
 	// latenessMax is the greatest lateness, in units of Timing.Heartbeat.
 	latenessMax = 3
 )
@@ -20,7 +19,7 @@ func (h *Host) lateness(node kv.NodeID) time.Duration {
 	if h.opts.Scale.Delay == nil {
 		return 0
 	}
-	return min(waitsPerMessage*h.opts.Scale.Delay(node), latenessMax*h.opts.Timing.Heartbeat)
+	return min(timing.WaitsPerMessage*h.opts.Scale.Delay(node), latenessMax*h.opts.Timing.Heartbeat)
 }
 
 // excuseFactor times the lateness is how long a leader keeps its office beyond Timing.Lease while silence is excused.

@@ -4,13 +4,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
-
-// waitsPerRead is about how often a follower's read waits for a processor. That time does not show that the
-// replica lags, and forwarding the read would cost more CPU time still.
-const waitsPerRead = 16
 
 // floodedLeaderWait is added while this node is flooded. The leader probably is too, and if it is late with an
 // index, it has no time for the reads of its followers.
@@ -25,7 +22,7 @@ func (r *Router) readFollower(ctx context.Context, d *kvpb.ShardDescriptor, req 
 		return nil, false
 	}
 	wait := r.timing.LeaderPoll + 3*r.farthest(d) // the round under way, this read's, and the leader's
-	wait += waitsPerRead * r.delay()
+	wait += timing.WaitsPerRead * r.delay()
 	if r.queue.Crowded() {
 		wait += floodedLeaderWait
 	}

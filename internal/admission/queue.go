@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -205,7 +206,7 @@ func (q *Queue) enqueueLocked(r *Request, w *waiter, sheds bool, now, last time.
 	if now.Sub(q.tally.last) > forgetAfter { // this overload may have other clients
 		q.lines[0].wait = WaitFirst
 	}
-	wait := max(l.wait-waitsPerRefusal*q.Delay(), l.wait*2/3)
+	wait := max(l.wait-timing.WaitsPerRefusal*q.Delay(), l.wait*2/3)
 	floods := l.flooders.has(r.Sender, now)
 	if r.Connected && floods {
 		wait /= 2 // it has also waited to be accepted, for an unknown time

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -318,7 +319,7 @@ func TestHowLongARequestWaits(t *testing.T) {
 
 func TestLateNodeRefusesSooner(t *testing.T) {
 	for delay, want := range map[time.Duration]time.Duration{
-		100 * time.Millisecond: WaitFirst - waitsPerRefusal*100*time.Millisecond,
+		100 * time.Millisecond: WaitFirst - timing.WaitsPerRefusal*100*time.Millisecond,
 		time.Second:            WaitFirst * 2 / 3,
 	} {
 		onNode(t, func(t *testing.T, n *node) {

@@ -19,9 +19,6 @@ const (
 	waitLonger, waitShorter = 4 * time.Millisecond, 16 * time.Millisecond
 	// forwardedWait is the wait of a forwarded request, which may have waited at its own node already.
 	forwardedWait = 600 * time.Millisecond
-	// waitsPerRefusal is how often a request waits for a processor on its way to a refusal. That time counts
-	// as part of its wait.
-	waitsPerRefusal = 2
 	// serviceMax is the time that a request needs after its wait, if its deadline leaves that much.
 	serviceMax = 2 * latencyTarget
 	// alarmShared is how much earlier or later a wait may end, so that it shares its timer with others.

@@ -49,7 +49,7 @@ var arrows = map[string][]string{
 	"httpd/console":            {},
 	"client":                   {"kv"},
 	"metrics":                  {"kv", "internal/admission", "internal/spool"},
-	"internal/admission":       {"kv"},
+	"internal/admission":       {"kv", "internal/timing"},
 	"internal/access":          {"kv"},
 	"internal/gateway/limit":   {},
 	"internal/gateway":         {"internal/gateway/limit", "internal/socket", "kv", "internal/admission", "internal/access", "internal/history", "internal/load", "internal/timing"},

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/peer"
 )
@@ -13,8 +14,6 @@ import (
 const (
 	// lagKept is how long a node's pings count after the last one was answered.
 	lagKept = 5 * time.Second
-	// waitsPerPing is how often a ping and its response wait for a processor.
-	waitsPerPing = 4
 )
 
 // lags learns from pings which nodes are short of CPU time: their round trips vary. It is safe for concurrent
@@ -66,7 +65,7 @@ func (p *pings) delay() time.Duration {
 	if p == nil || time.Since(p.last) > lagKept {
 		return 0
 	}
-	return (slices.Max(p.took[:]) - slices.Min(p.took[:])) / waitsPerPing
+	return (slices.Max(p.took[:]) - slices.Min(p.took[:])) / timing.WaitsPerPing
 }
 
 // timedMesh is a mesh that passes the round trips of its pings to lags.
