@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate-db/quorate/internal/invariants"
 	"github.com/quorate-db/quorate/internal/timing"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
@@ -270,6 +271,9 @@ func (t *Ticket) releaseLocked() {
 	}
 	if t.reserved {
 		t.line.reserved--
+	}
+	if l := t.line; invariants.Enabled && min(l.running[0], l.running[1], l.reserved) < 0 {
+		invariants.Violated("admission 3", "a request stopped counting twice: cost %v, reserve %d", l.running, l.reserved)
 	}
 	t.cost, t.reserved = 0, false
 }

@@ -341,3 +341,46 @@ func TestForwardedRequestsDoNotWaitForOwnOnes(t *testing.T) {
 		}
 	})
 }
+
+// fill admits small requests until the next one would have to wait, and returns their number.
+func (n *node) fill(forwarded bool) int {
+	for admitted := 0; ; admitted++ {
+		if _, ok := n.TryEnter(Request{Cost: 1, Forwarded: forwarded}); !ok {
+			return admitted
+		}
+	}
+}
+
+func TestMoreForwardedRequestsRunThanDirectOnes(t *testing.T) {
+	onNode(t, func(t *testing.T, n *node) {
+		if direct, forwarded := n.fill(false), n.fill(true); forwarded < 2*direct {
+			t.Errorf("%d forwarded requests run, and %d direct ones", forwarded, direct)
+		}
+	})
+}
+
+func TestQuietSenderHasAReserveDuringAFlood(t *testing.T) {
+	onNode(t, func(t *testing.T, n *node) {
+		enter := func(token string) (Ticket, error) {
+			return n.Enter(n.ctx, Request{Sender: Sender{Token: token}, Cost: 1, Deadline: time.Now().Add(epoch / 10)})
+		}
+		n.TryEnter(Request{Cost: 1 << 30})
+		for range 3 {
+			n.clients.Go(func() { _, _ = enter("flood") })
+		}
+		n.clients.Wait()
+		if _, err := enter("flood"); err == nil {
+			t.Fatal("the flood has used the reserve")
+		}
+		ticket, err := enter("quiet")
+		if err != nil || ticket.Waited > 0 {
+			t.Fatalf("the quiet sender has waited %s: %v", ticket.Waited, err)
+		}
+		ticket.Leave(true)
+		for i := range reserveMax + 1 {
+			if _, err := enter("quiet"); (err == nil) != (i < reserveMax) {
+				t.Errorf("with %d requests in the reserve: %v", i, err)
+			}
+		}
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/admission"
+	"github.com/quorate-db/quorate/internal/invariants"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -70,6 +71,9 @@ func (r *Request) senderOf(w work) admission.Sender {
 // queue waits for the request's turn, unless it has had it. It returns the context for the data plane;
 // see newCall.
 func (r *Request) queue(ctx context.Context, w work) (*admission.Call, error) {
+	if invariants.Enabled && !r.entered {
+		invariants.Violated("gateway 1", "a request reaches keys without a place in the budget of its class")
+	}
 	if r.g.opts.Queue == nil {
 		return &admission.Call{Context: ctx, Origin: admission.FromNode}, nil
 	}

@@ -191,3 +191,25 @@ func TestFirstRequestSharesTheTurnOfItsHandshake(t *testing.T) {
 		}
 	})
 }
+
+func TestRequestCountsWithItsCostOnceItIsRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := admission.New(nil)
+		defer q.Close()
+		g := New(Options{Queue: q})
+		turn, err := g.AwaitTurn(t.Context(), Caller{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, cost := range []int{1, admission.CostScan} {
+			err := g.Reweigh(t.Context(), &turn, Caller{}, cost)
+			if running := q.Status().Running; err != nil || running != cost {
+				t.Errorf("a cost of %d counts as %d: %v", cost, running, err)
+			}
+		}
+		turn.End(true)
+		if running := q.Status().Running; running != 0 {
+			t.Errorf("a cost of %d is left", running)
+		}
+	})
+}
