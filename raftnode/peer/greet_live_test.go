@@ -134,8 +134,7 @@ func TestPeersAreMadeKnown(t *testing.T) {
 	}
 }
 
-// TestSlowGreetingsEnd: connections without a greeting are closed, and use only their share of
-// places until then.
+// TestSlowGreetingsEnd: connections without a greeting are closed, which frees their places.
 func TestSlowGreetingsEnd(t *testing.T) {
 	var n Loopback
 	n.started(t, 1, func(o *Options) {
@@ -149,19 +148,25 @@ func TestSlowGreetingsEnd(t *testing.T) {
 		c.send(t, hello[:i*5])
 		slow = append(slow, c)
 	}
-	// The fourth is refused at once.
-	start := time.Now()
-	_ = rawDial(t, n.Address(1)).ended(t)
-	eventually(t, "log", func() bool { return n.Log.has("WARN", "reason=limit") })
-	if took := time.Since(start); took > 250*time.Millisecond {
-		t.Logf("refused after %v; the machine is slow", took)
-	}
 	for _, c := range slow {
 		_ = c.ended(t)
 	}
 	// Then there is room for a new one.
 	a := n.started(t, 2)
 	reach(t, a, 1)
+}
+
+func TestPendingGreetingsAreBounded(t *testing.T) {
+	var n Loopback
+	n.started(t, 1, func(o *Options) {
+		o.Timing.Handshake = time.Hour // so only the limit ends a connection
+		o.Limits.Handshakes = 3
+	})
+	for range 3 {
+		rawDial(t, n.Address(1))
+	}
+	_ = rawDial(t, n.Address(1)).ended(t)
+	eventually(t, "log", func() bool { return n.Log.has("WARN", "reason=limit") })
 }
 
 func TestIncomingConnectionsAreBounded(t *testing.T) {

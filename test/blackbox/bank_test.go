@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -38,7 +40,7 @@ func TestBankSurvives(t *testing.T) {
 			}
 		} else {
 			c.Pause(t, victim)
-			time.Sleep(3 * time.Second) // others take over, and resolve its transactions
+			awaitTakeover(t, c, victim)
 			c.Resume(t, victim)
 		}
 		checkBank(t, valuesAt(t, c.Admin(), 0))
@@ -52,6 +54,23 @@ func TestBankSurvives(t *testing.T) {
 		}
 	}
 	checkBank(t, valuesAt(t, c.Admin(), 0))
+}
+
+// awaitTakeover waits until each account can be written while a node is paused. The other nodes then
+// lead its shards, and have resolved its transactions.
+func awaitTakeover(t *testing.T, c *harness.Cluster, paused int) {
+	t.Helper()
+	others := slices.DeleteFunc(c.RunningNodes(), func(node int) bool { return node == paused })
+	for i := range accounts {
+		txn := fmt.Sprintf(`{"then":[{"op":"add","key":%q,"delta":0}]}`, account(i))
+		harness.Eventually(t, "a write to "+account(i), func(ctx context.Context) error {
+			a, err := harness.Do(ctx, http.MethodPost, c.Endpoint(others[0])+"/v1/txn", txn, 5*time.Second)
+			if err == nil && a.Status != http.StatusOK {
+				err = fmt.Errorf("%d %s", a.Status, a.Body)
+			}
+			return err
+		})
+	}
 }
 
 const (

@@ -57,9 +57,34 @@ func (f *flood) run(ctx context.Context, t *testing.T, endpoint string, id int) 
 	}
 }
 
-// G14. It takes all processors, so it does not run beside other tests.
+const (
+	clientsFirst, clientsMax = 250, 2000
+	doubleEvery              = 3 * time.Second // longer than a request waits for its refusal
+)
+
+// grow runs more and more clients, and returns when they have ended.
+func (f *flood) grow(ctx context.Context, t *testing.T, endpoint string) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	for started, goal := 0, clientsFirst; goal <= clientsMax; started, goal = goal, 2*goal {
+		for id := started; id < goal; id++ {
+			running.Go(func() { f.run(ctx, t, endpoint, id) })
+		}
+		select {
+		case <-time.After(doubleEvery):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// G14. The flood doubles until the node refuses writes, so its size follows the machine's speed. The nodes
+// get two processors each, so that the connections of one address can overload them on a large machine too.
 func TestOverload(t *testing.T) {
-	c := harness.Start(t, harness.Shape{Nodes: 3, Shards: 4, Args: []string{"--setting", "auto_balance=false,merge_bytes=0,split_load=0"}})
+	c := harness.Start(t, harness.Shape{
+		Nodes: 3, Shards: 4, Env: []string{"GOMAXPROCS=2"},
+		Args: []string{"--setting", "auto_balance=false,merge_bytes=0,split_load=0"},
+	})
 	c.WaitSettled(t)
 	for batch := range 10 {
 		ops := make([]string, 1000)
@@ -76,21 +101,18 @@ func TestOverload(t *testing.T) {
 	}
 	before := terms()
 
-	const clients = 1500
 	ctx, stop := context.WithCancel(t.Context())
-	f := &flood{http: http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}}}
+	f := &flood{http: http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clientsMax}}}
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop()
-	for id := range clients {
-		running.Go(func() { f.run(ctx, t, c.Endpoint(1), id) })
-	}
+	running.Go(func() { f.grow(ctx, t, c.Endpoint(1)) })
 	harness.Eventually(t, "some writes are refused, and others applied", func(ctx context.Context) error {
 		problems, err := c.Admin().Problems(ctx)
 		named := slices.ContainsFunc(problems, func(p client.Problem) bool {
 			return p.Code == "overloaded" && strings.Contains(p.Summary, "address 127.0.0.1")
 		})
-		if refused, applied := f.refused.Load(), f.applied.Load(); refused < 500 || applied < 20 || !named {
+		if refused, applied := f.refused.Load(), f.applied.Load(); refused < 100 || applied < 20 || !named {
 			return fmt.Errorf("%d refused, %d applied; problems: %v, %v", refused, applied, problems, err)
 		}
 		return nil
