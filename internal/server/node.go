@@ -314,6 +314,7 @@ func (n *Node) Close(ctx context.Context) error {
 	if n.control != nil {
 		n.control.Close()
 	}
+	n.pacer.Allow(0) // the store waits for its compactions, and no report renews the limit
 	if n.shards != nil {
 		n.shards.Close()
 	}
