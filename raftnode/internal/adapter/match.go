@@ -14,10 +14,17 @@ import (
 )
 
 // After an election or a failed append, the library sends one batch in each round trip until the follower has the
-// whole log, and only then opens a pipeline. Here those calls only find where the two logs match.
+// whole log, and only then opens a pipeline. Here those calls mainly find where the two logs match.
 
 // errUsePipeline ends the library's loop. After a success, an error makes it open a pipeline.
 var errUsePipeline = errors.New("a pipeline sends the remaining entries")
+
+// A new pipeline may wait for a commit timeout. So the loop goes on for up to shortBacklog small entries, if two round
+// trips take at most shortTrips.
+const (
+	shortBacklog = 128
+	shortTrips   = 4 * time.Millisecond
+)
 
 // probesAtOnce is how many indexes are tried in one round trip where logs differ. The library tries one. A former
 // leader has fewer entries in flight than this.
@@ -26,13 +33,15 @@ const probesAtOnce = 32
 // findMatch sends an append outside a pipeline. If the follower does not respond, it blocks until it does: the
 // library counts failures, and after ten of them waits ten seconds before each attempt.
 func (t *transport) findMatch(e wire.Envelope, m *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if resp.Success { // of the previous call in the library's loop
-		return errUsePipeline
-	}
 	if err := t.fill(m, flow.SmallBytes); err != nil {
 		return err
 	}
-	if trim(m, flow.SmallBytes) > 2*flow.SmallBytes {
+	large := trim(m, flow.SmallBytes) > 2*flow.SmallBytes
+	matched := resp.Success // of the previous call in the library's loop
+	if matched && (large || t.lastIndex() > m.PrevLogEntry+shortBacklog || wire.Allowance(t.Mesh, e.To.Node) > shortTrips) {
+		return errUsePipeline
+	}
+	if large {
 		m.Entries = nil // the follower may refuse them, or have them
 	}
 	req := t.encodeAppend(e, m)
