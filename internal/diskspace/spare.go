@@ -12,13 +12,15 @@ import (
 	"github.com/quorate-db/quorate/store"
 )
 
+// methodSpare asks a node for its spare space, from kv.Level5 on. The response is spareFormat and the
+// bytes as a big-endian number.
+const methodSpare peer.Method = 118
+
 // Spare space is the free space beyond twice the reserve. Data that is kept only for convenience gets a
 // part of it, and so shrinks as the disk fills up.
 const (
-	// methodSpare asks a node for its spare space, from kv.Level5 on. The response is spareFormat and the
-	// bytes as a big-endian number.
-	methodSpare peer.Method = 118
-	spareFormat             = 1
+	spareFormat = 1
+
 	// A node is asked at most every askEvery. It is forgotten if it has not been asked for askedValid.
 	askEvery   = 2 * time.Second
 	askedValid = time.Minute
