@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
@@ -56,7 +56,7 @@ func (c *Control) admin(ctx context.Context, req *metapb.ControlRequest) (*metap
 		}
 		e := kv.AsError(err)
 		again := (e.Code == kv.CodeNotLeader || e.Code == kv.CodeUnavailable) && e.Outcome != kv.OutcomeUnknown && e.Outcome != kv.OutcomeApplied
-		if !again || !a.now().Before(deadline) || !pause.For(ctx, leaderPause) {
+		if !again || !a.now().Before(deadline) || !task.Pause(ctx, leaderPause) {
 			if e.Code == kv.CodeNotLeader { // clients do not need to know the meta leader
 				return nil, kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "this node knows no leader of the meta shard")
 			}

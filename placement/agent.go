@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/internal/lag"
@@ -148,7 +148,7 @@ func (a *agent) reportLoop(ctx context.Context) error {
 		case <-timer.C:
 		case <-a.nudged:
 			// Changes made just now take a moment to show.
-			if !pause.For(ctx, nudgeRest) {
+			if !task.Pause(ctx, nudgeRest) {
 				return ctx.Err()
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -222,7 +221,7 @@ func (a *agent) awaitLead(ctx context.Context) error {
 		if a.now().After(deadline) {
 			return errors.New("the meta shard was created but has no leader yet")
 		}
-		if !pause.For(ctx, 20*time.Millisecond) {
+		if !task.Pause(ctx, 20*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/metapb"
@@ -97,7 +97,7 @@ func (l *loop) awaitFrozenOn(ctx context.Context, node kv.NodeID, m *metapb.Merg
 		case m.Stage == metapb.MergeStage_MERGE_FREEZING || answer.Index == m.FrozenIndex:
 			return nil
 		}
-		if !pause.For(ctx, frozenPoll) {
+		if !task.Pause(ctx, frozenPoll) {
 			return kv.Errorf(kv.CodeUnavailable, kv.OutcomeNotApplied, "node %s has not frozen shard %d yet", node, m.Right)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -41,7 +41,7 @@ func (f fakePeers) Dial(ctx context.Context, address string, method uint16, req 
 }
 
 func (f fakePeers) send(ctx context.Context, target *fakeNode, method uint16, req []byte) ([]byte, error) {
-	if !pause.For(ctx, time.Millisecond) {
+	if !task.Pause(ctx, time.Millisecond) {
 		return nil, ctx.Err()
 	}
 	f.w.mu.Lock()

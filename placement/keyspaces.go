@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/meta"
@@ -91,7 +91,7 @@ func (c *Control) changeKeyspace(ctx context.Context, req *metapb.ControlRequest
 		case state == kv.OperationFailed:
 			return kv.Errorf(kv.CodeConflict, kv.OutcomeNotApplied, "%s: %s", op.Target, now.Error)
 		}
-		if !pause.For(ctx, leaderPause) {
+		if !task.Pause(ctx, leaderPause) {
 			return kv.Errorf(kv.CodeOutcomeUnknown, kv.OutcomeUnknown,
 				"%s is not ready yet, and operation %d continues: repeat the request, or see `quorate problems`", op.Target, op.ID)
 		}

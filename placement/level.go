@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
@@ -32,7 +32,7 @@ func (a *agent) leaveFirstLevel(ctx context.Context) {
 				once.report("cannot raise the cluster's level", err.Error())
 			}
 		}
-		if !pause.For(ctx, plan.Tick) {
+		if !task.Pause(ctx, plan.Tick) {
 			return
 		}
 	}

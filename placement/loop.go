@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/meta"
 	"github.com/quorate-db/quorate/placement/metapb"
@@ -96,7 +96,7 @@ func (l *loop) run(ctx context.Context) {
 			l.round(now.ctx)
 			rest = min(max(roundsApart, roundShare*time.Since(began)), plan.Tick)
 		}
-		if !pause.For(ctx, rest) {
+		if !task.Pause(ctx, rest) {
 			return
 		}
 		select {

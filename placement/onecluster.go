@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/placement/metapb"
 	"github.com/quorate-db/quorate/placement/plan"
@@ -63,7 +63,7 @@ func (c *foreignDialers) get() (cluster string, addresses []string, last time.Ti
 func (a *agent) foundUnlessDialed(ctx context.Context) (bool, error) {
 	cluster, _, _ := a.callers.get()
 	for until := a.now().Add(listenFirst); cluster == "" && a.opts.Expect <= 1 && a.now().Before(until); cluster, _, _ = a.callers.get() {
-		if !pause.For(ctx, listenFirst/15) {
+		if !task.Pause(ctx, listenFirst/15) {
 			return false, ctx.Err()
 		}
 	}
@@ -89,7 +89,7 @@ func (a *agent) foreignDialersProblem() *metapb.Problem {
 // findForeignNodes finds other clusters at the addresses of dead nodes, while this node leads the meta shard.
 func (c *Control) findForeignNodes(ctx context.Context) {
 	a := c.agent
-	for pause.For(ctx, occupantsEvery) {
+	for task.Pause(ctx, occupantsEvery) {
 		state := a.machine.State()
 		health, _, _ := a.tracker.view(state, a.now())
 		var found []*metapb.Problem

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/placement/internal/lag"
@@ -54,7 +54,7 @@ func (c *Control) OKToStop(ctx context.Context, node kv.NodeID) error {
 				return nil
 			}
 		}
-		if !pause.For(ctx, stopPoll) {
+		if !task.Pause(ctx, stopPoll) {
 			return verdict
 		}
 	}

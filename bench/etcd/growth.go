@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/localcluster"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 const (
@@ -163,7 +163,7 @@ func (t *growthTrial) load(ctx context.Context, node int) error {
 		}
 		for range growthClients {
 			t.clients.Go(func() {
-				for pause.For(ctx, rand.N(time.Second)) {
+				for task.Pause(ctx, rand.N(time.Second)) {
 					t.send(ctx, t.cluster.HTTPAddress(node))
 				}
 			})
@@ -195,7 +195,7 @@ func (t *growthTrial) send(ctx context.Context, address string) {
 		if resp.StatusCode/100 == 2 {
 			t.served.Add(1)
 		} else {
-			pause.For(ctx, time.Second/2)
+			task.Pause(ctx, time.Second/2)
 		}
 	}
 }
@@ -204,7 +204,7 @@ func (t *growthTrial) send(ctx context.Context, address string) {
 func (t *growthTrial) sample(ctx context.Context, steps int) (rates []float64) {
 	for range steps {
 		began, before := time.Now(), t.served.Load()
-		pause.For(ctx, growthStep)
+		task.Pause(ctx, growthStep)
 		rates = append(rates, float64(t.served.Load()-before)/time.Since(began).Seconds())
 	}
 	fmt.Fprintf(os.Stderr, "  %d machines: %.0f\n", t.cluster.Count(), rates)

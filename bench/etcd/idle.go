@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 // settleFor is how long a new cluster is left alone before its idle cost is measured.
@@ -17,11 +17,11 @@ func measureIdle(ctx context.Context, o options) error {
 	fmt.Printf("idle for %s, per node\n\n| | of a core | MiB |\n|---|---|---|\n", o.duration)
 	for _, s := range []system{few, many, etcd(o, etcdName, 1)} {
 		err := s.run(ctx, func(r *running) error {
-			if !pause.For(ctx, settleFor) {
+			if !task.Pause(ctx, settleFor) {
 				return ctx.Err()
 			}
 			before, start := processorTime(r.pids), time.Now()
-			if !pause.For(ctx, o.duration) {
+			if !task.Pause(ctx, o.duration) {
 				return ctx.Err()
 			}
 			used := processorTime(r.pids) - before

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/internal/bench"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 const (
@@ -100,7 +100,7 @@ func flood(ctx context.Context, d bench.Driver, endpoints []string, send floodRe
 				own = newPlainSession(endpoints[i%len(endpoints)])
 				defer own.Close()
 			}
-			for wait := rand.N(floodRamp); pause.For(ctx, wait); {
+			for wait := rand.N(floodRamp); task.Pause(ctx, wait); {
 				count := &served
 				if wait = 0; sendInTime(own) != nil {
 					count, wait = &failed, time.Second/2+rand.N(time.Second)

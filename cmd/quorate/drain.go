@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-db/quorate/client"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 func drainCommand(env lookupEnv) *cobra.Command {
@@ -91,7 +91,7 @@ func awaitDrained(ctx context.Context, c *client.Client, node string, patience t
 			talk.say(fmt.Sprintf("waiting for other nodes to take over %d shards: that needs a replica that has caught up, "+
 				"on a node that is neither drained nor full; see 'quorate problems'", leaders))
 		}
-		pause.For(ctx, operationPoll)
+		task.Pause(ctx, operationPoll)
 	}
 }
 
@@ -132,7 +132,7 @@ func awaitOKToStop(ctx context.Context, c *client.Client, node string, wait time
 			return err
 		}
 		if time.Since(began) < wait {
-			if talk.say("waiting: " + stopReason(err)); pause.For(ctx, operationPoll) {
+			if talk.say("waiting: " + stopReason(err)); task.Pause(ctx, operationPoll) {
 				continue
 			}
 		}

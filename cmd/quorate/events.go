@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-db/quorate/client"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -251,7 +251,7 @@ func (p *eventsPrinter) follow(ctx context.Context, c *client.Client, talk io.Wr
 			silent = true
 			fmt.Fprintf(talk, "no answer (%s); retrying\n", err)
 		}
-		if !pause.For(ctx, eventsPause) {
+		if !task.Pause(ctx, eventsPause) {
 			return nil
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate-db/quorate/client"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 const (
@@ -138,7 +138,7 @@ a minute.`,
 					if err == nil || time.Since(answered) > stopBlind {
 						return err
 					}
-					if view.say("waiting: " + shown(client.StableText(err))); !pause.For(ctx, stopPoll) {
+					if view.say("waiting: " + shown(client.StableText(err))); !task.Pause(ctx, stopPoll) {
 						return fmt.Errorf("stopping %s is not safe yet: %w", pod, err)
 					}
 				}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorate-db/quorate/client"
 	"github.com/quorate-db/quorate/internal/atomicfile"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 // Files in --pod-dir.
@@ -117,7 +117,7 @@ func (p *podStart) serve(cmd *cobra.Command, args []string) error {
 		defer cancel()
 		watcher.Go(func() {
 			for c.Ready(ctx, p.endpoints[0]) != nil || os.WriteFile(filepath.Join(p.podDir, podServedFile), nil, 0o600) != nil {
-				if !pause.For(ctx, operationPoll) {
+				if !task.Pause(ctx, operationPoll) {
 					return
 				}
 			}

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/quorate-db/quorate/client"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -136,7 +136,7 @@ func (t *top) once(ctx context.Context, out io.Writer, f format) error {
 	if _, err := t.look(ctx); err != nil {
 		return err
 	}
-	if !pause.For(ctx, t.interval) {
+	if !task.Pause(ctx, t.interval) {
 		return nil
 	}
 	frame, err := t.look(ctx)
@@ -186,7 +186,7 @@ func (t *top) live(ctx context.Context, out *os.File) error {
 		if _, err := io.WriteString(out, b.String()); err != nil {
 			return err
 		}
-		if !pause.For(ctx, t.interval) {
+		if !task.Pause(ctx, t.interval) {
 			return nil
 		}
 	}

@@ -19,7 +19,7 @@ const module = "github.com/quorate-db/quorate"
 
 // arrows lists, for each package, the packages of this repository that its non-test code may
 // import. An entry covers subpackages without their own entry. Everything may import kv,
-// internal/pause and internal/invariants.
+// internal/task and internal/invariants.
 var arrows = map[string][]string{
 	"kv":                       {"kv"},
 	"store":                    {"kv", "internal/cpu", "store", "internal/reread", "internal/staging", "internal/codec"},
@@ -34,7 +34,6 @@ var arrows = map[string][]string{
 	"internal/reread":          {},
 	"router":                   {"kv", "internal/admission", "router", "internal/proposal", "internal/timing"},
 	"router/internal/watch":    {"kv", "router/routerpb", "internal/prefixmap"},
-	"internal/pause":           {},
 	"internal/invariants":      {},
 	"internal/task":            {},
 	"internal/socket":          {},
@@ -196,7 +195,7 @@ func forbidden(rel string, imports, allowed []string) []string {
 	var bad []string
 	for _, imp := range imports {
 		target, ours := strings.CutPrefix(imp, module+"/")
-		if !ours || within(target, "kv") || target == "internal/pause" || target == "internal/task" || target == "internal/invariants" || within(target, rel) {
+		if !ours || within(target, "kv") || target == "internal/task" || target == "internal/invariants" || within(target, rel) {
 			continue
 		}
 		if !slices.ContainsFunc(allowed, func(a string) bool { return within(target, a) }) {

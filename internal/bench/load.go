@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 // loadTries is how often one key is written before the load fails. The pause between tries is
@@ -101,6 +101,6 @@ func (l *loader) try(ctx context.Context, client int, kind Kind, key string, do 
 		if try == loadTries {
 			return fmt.Errorf("bench: %s: key %q, after %d tries: %w", l.config.Workload.Name, key, try, err)
 		}
-		pause.For(ctx, time.Duration(try)*loadRetryPause)
+		task.Pause(ctx, time.Duration(try)*loadRetryPause)
 	}
 }

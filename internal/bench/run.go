@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 // Config describes a run. Duration or Ops bounds it, or both.
@@ -141,7 +141,7 @@ func (r *run) loop(ctx context.Context, w *worker, i int) {
 			r.progress.done.Add(1)
 		}
 		if err != nil {
-			pause.For(ctx, errorPause)
+			task.Pause(ctx, errorPause)
 		}
 	}
 }

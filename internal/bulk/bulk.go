@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate-db/quorate/client"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 const (
@@ -31,7 +31,7 @@ func Patiently(ctx context.Context, do func() error) error {
 		if !errors.As(err, &e) || !e.Retryable || time.Since(began) > Patience {
 			return err
 		}
-		if least := max(Pause, e.RetryAfter); !pause.For(ctx, least+rand.N(least/2)) {
+		if least := max(Pause, e.RetryAfter); !task.Pause(ctx, least+rand.N(least/2)) {
 			return err
 		}
 	}

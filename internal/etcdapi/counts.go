@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -21,7 +21,7 @@ const (
 // keepCounts has this node's replica count the keys, until Shutdown. The replica remembers the counts of
 // ranges, and then only follows the changes. So the first page of a list need not walk all the others.
 func (s *Server) keepCounts() {
-	for counted := int64(0); pause.For(s.life, countEvery); {
+	for counted := int64(0); task.Pause(s.life, countEvery); {
 		info, ok := s.opts.Find(s.opts.Keyspace)
 		if !ok || s.opts.Leader(info.Shard) == 0 {
 			continue
@@ -69,7 +69,7 @@ func (s *Server) countKeys(info kv.KeyspaceInfo, slice uint32) (keys int64, err 
 		if keys, from = keys+resp.Count, next; len(next) == 0 {
 			return keys, nil
 		}
-		if !pause.For(s.life, time.Since(began)) {
+		if !task.Pause(s.life, time.Since(began)) {
 			return 0, s.life.Err()
 		}
 	}

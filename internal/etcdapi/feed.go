@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -100,7 +100,7 @@ func (f *feed) leave(in *inbox) {
 // run follows the changes after a revision until ctx ends. No error ends it.
 func (f *feed) run(ctx context.Context, position int64) {
 	var since kv.Version // 0 = that of position
-	for ok := true; ok; ok = pause.For(ctx, retryPause) {
+	for ok := true; ok; ok = task.Pause(ctx, retryPause) {
 		var err error
 		if since == 0 {
 			var served kv.Served

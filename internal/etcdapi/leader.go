@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -67,7 +67,7 @@ func requiresLeader(ctx context.Context) bool {
 // followLeader keeps s.leader up to date until Shutdown.
 func (s *Server) followLeader() {
 	var last kv.NodeID
-	for seen, wait := time.Now(), time.Duration(0); pause.For(s.life, wait); {
+	for seen, wait := time.Now(), time.Duration(0); task.Pause(s.life, wait); {
 		var node kv.NodeID
 		var missing bool
 		if node, missing, wait = s.findLeader(); !missing {

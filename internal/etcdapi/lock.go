@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/quorate-db/quorate/internal/etcdapi/lockpb"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 )
 
@@ -121,7 +121,7 @@ func (s *Server) awaitLeadership(ctx context.Context, office *lockpb.Office) (*p
 // worthWaiting reports, after a pause, whether a request that waits should go on after an error.
 func (s *Server) worthWaiting(ctx context.Context, err error) bool {
 	return status.Code(err) == codes.Unavailable && !s.opts.Gateway.Draining() &&
-		(err != rpctypes.ErrGRPCNoLeader || !requiresLeader(ctx)) && pause.For(ctx, retryPause)
+		(err != rpctypes.ErrGRPCNoLeader || !requiresLeader(ctx)) && task.Pause(ctx, retryPause)
 }
 
 var errEnough = errors.New("no more events are needed")

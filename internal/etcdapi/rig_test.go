@@ -17,7 +17,7 @@ import (
 
 	"github.com/quorate-db/quorate/internal/access"
 	"github.com/quorate-db/quorate/internal/gateway"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/store"
@@ -270,7 +270,7 @@ func (r *rig) grant(id int64) {
 func (r *rig) await(what string, ok func() bool) {
 	r.t.Helper()
 	for !ok() {
-		if !pause.For(r.ctx, time.Millisecond) {
+		if !task.Pause(r.ctx, time.Millisecond) {
 			r.t.Fatalf("waited in vain until %s", what)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/quorate-db/quorate/internal/gateway"
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 )
 
 // stalledConn returns a connection that takes 64 KiB of each stream, until its caller reads.
@@ -37,7 +37,7 @@ func (r *rig) awaitHeld(least, most int64) {
 		if least<<20 <= held && held <= most<<20 {
 			return
 		}
-		if !pause.For(r.ctx, time.Millisecond) {
+		if !task.Pause(r.ctx, time.Millisecond) {
 			r.t.Fatalf("%d bytes are held, want %d to %d MiB", held, least, most)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 )
@@ -61,7 +61,7 @@ func (s *newestServed) readNotBehind(opts kv.ReadOptions, read func(kv.ReadOptio
 // catchUp has this node's replica reach what was shown, until Shutdown. Otherwise it would learn of the last
 // commit only with the next heartbeat, and could not serve stale reads if the majority were lost before.
 func (s *Server) catchUp() {
-	for pause.For(s.life, catchUpDelay) {
+	for task.Pause(s.life, catchUpDelay) {
 		select {
 		case <-s.shown.rose:
 		case <-s.life.Done():
@@ -73,7 +73,7 @@ func (s *Server) catchUp() {
 			_, _ = s.shown.readNotBehind(kv.ReadOptions{Consistency: kv.Stale}, func(o kv.ReadOptions) (kv.Served, error) { return s.readStatus(ctx, info.Prefix, o) })
 			cancel()
 			if s.opts.Leader(info.Shard) == 0 {
-				pause.For(s.life, catchUpRest)
+				task.Pause(s.life, catchUpRest)
 			}
 		}
 	}

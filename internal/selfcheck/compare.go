@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/internal/shards"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/raftnode"
@@ -199,7 +199,7 @@ func (c *checker) digest(ctx context.Context, req digestRequest) (digest, error)
 // leader does anything.
 func reachTime(ctx context.Context, r *raftnode.Replica, ms int64) {
 	nothing, err := proto.Marshal(&kvpb.Command{Kind: kvpb.CommandKind_COMMAND_SWEEP, Sweep: &kvpb.SweepArgs{MaxItems: 1}})
-	for err == nil && r.Machine().Applied().NowMs < ms && pause.For(ctx, compareOffsets[0]/2) {
+	for err == nil && r.Machine().Applied().NowMs < ms && task.Pause(ctx, compareOffsets[0]/2) {
 		if r.NowMs() >= ms && r.Status().LeaderReady {
 			_, _ = r.Propose(ctx, nothing, 1) // after an error it is proposed again
 		}

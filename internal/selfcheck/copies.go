@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode/peer"
 	"github.com/quorate-db/quorate/store/engine"
@@ -131,7 +131,7 @@ func (d *copyDetector) save() {
 
 // saveLoop saves the record until ctx ends.
 func (d *copyDetector) saveLoop(ctx context.Context) {
-	for last := time.Now(); pause.For(ctx, exchangeAgain); {
+	for last := time.Now(); task.Pause(ctx, exchangeAgain); {
 		d.mu.Lock()
 		if d.record.Doubt && !d.node.Host.Doubting() {
 			d.record.Doubt, d.dirty = false, true

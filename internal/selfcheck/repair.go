@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
 	"github.com/quorate-db/quorate/internal/reread"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/raftnode"
 	"github.com/quorate-db/quorate/store"
@@ -55,7 +55,7 @@ type repairer struct {
 
 // run repairs damage until ctx ends.
 func (rp *repairer) run(ctx context.Context) {
-	for aside := true; pause.For(ctx, repairEvery); {
+	for aside := true; task.Pause(ctx, repairEvery); {
 		rp.step()
 		aside = aside && rp.node.removeAside()
 	}

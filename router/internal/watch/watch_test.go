@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorate-db/quorate/internal/pause"
+	"github.com/quorate-db/quorate/internal/task"
 	"github.com/quorate-db/quorate/kv"
 	"github.com/quorate-db/quorate/kv/kvpb"
 	"github.com/quorate-db/quorate/router/routerpb"
@@ -44,7 +44,7 @@ func (c *busyCluster) Tail(ctx context.Context, msg *routerpb.ForwardTail) (*kvp
 		resp.Changes = append(resp.Changes, &kvpb.Change{Item: &kvpb.Item{Key: t.Start, Version: resp.Through, Value: make([]byte, valueBytes)}})
 	}
 	if len(resp.Changes) == 0 {
-		pause.For(ctx, time.Duration(msg.WaitUs)*time.Microsecond)
+		task.Pause(ctx, time.Duration(msg.WaitUs)*time.Microsecond)
 	}
 	return resp, nil
 }
