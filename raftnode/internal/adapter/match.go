@@ -46,6 +46,9 @@ func (t *transport) findMatch(e wire.Envelope, m *raft.AppendEntriesRequest, res
 	}
 	req := t.encodeAppend(e, m)
 	data, err := t.call(peer.MethodAppendEntries, e.To, req, t.Links.To(e.To.Node).Timeout())
+	if err != nil && matched {
+		return errUsePipeline // which paces the attempts at a follower that refuses entries
+	}
 	if err != nil {
 		m.Entries = nil
 		if data = t.awaitAnswer(e, m); data == nil {
