@@ -5,6 +5,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate-db/quorate/internal/task"
@@ -23,6 +24,14 @@ const (
 	electionJitter  = 5 * time.Millisecond
 )
 
+// candidacy is what a replica needs to decide when it stands for election.
+type candidacy struct {
+	turn        atomic.Pointer[turn] // in the host's elections; nil if it has none
+	refusedTerm atomic.Uint64        // of the last candidate that did not get its vote
+	vacatedTerm atomic.Uint64        // the last one whose leader has stood for election again
+	unparking   atomic.Bool          // see checkParked
+}
+
 // unreachable is called by the mesh when a node's process is gone. A follower of a leader on
 // that node does not wait for its timeout. If the node is back already, or was never gone, the
 // only cost is a short election: votes depend on the log alone.
@@ -39,8 +48,8 @@ func leaderTimeout(r *Replica, inst *adapter.Instance) (kv.ServerID, time.Durati
 	switch {
 	case leader == r.id:
 		heard = time.Now()
-	case r.readyTerm.Load() == inst.Term():
-		return leader, 0 // it has stepped down, and its term can have no other leader
+	case r.readyTerm.Load() == inst.Term(), r.vacatedTerm.Load() == inst.Term():
+		return leader, 0 // the leader has stepped down, and its term can have no other one
 	}
 	return leader, r.host.opts.Timing.Heartbeat + r.host.lateness(leader.Node) - time.Since(heard)
 }
@@ -181,6 +190,14 @@ func couldWinWith(r *Replica, other kv.ServerID) bool {
 	own, _ := r.member(r.id)
 	theirs, _ := r.member(other)
 	return own.Voter && theirs.Voter && voters(r.members()) <= 3 && r.standing.get().MayCampaign() == standing.Allowed
+}
+
+// refusedPreVote has a replica stand in place of a candidate with an older log. It must not block.
+func refusedPreVote(r *Replica, inst *adapter.Instance, gone kv.ServerID, term uint64, b wire.Ballot) {
+	r.host.later(0, func() { r.standEarly(gone, term) })
+	if next := term + 1; b.Term > next { // the candidate has probably used its vote of that term
+		r.host.later(electionStagger, func() { inst.StandAgain(next) })
+	}
 }
 
 // refusedVote saves an election timeout when two of three voters are left, and this one has refused the other. Either

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -116,6 +117,13 @@ func (f *followers) anyBelow(members []kv.ServerID, term, index uint64) bool {
 		}
 	}
 	return false
+}
+
+// furthest returns the first of the members that have confirmed the most entries.
+func (f *followers) furthest(members []kv.Member) kv.ServerID {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.MaxFunc(members, func(a, b kv.Member) int { return cmp.Compare(f.at[a.ID].index, f.at[b.ID].index) }).ID
 }
 
 // others returns the other members.

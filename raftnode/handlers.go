@@ -156,7 +156,10 @@ func (r *Replica) handlePreVote(e wire.Envelope, in *wire.Reader, reply func([]b
 	members, term, silent := r.members(), inst.Term(), left <= 0
 	if silent && b.Term > term && couldWinWith(r, e.From) {
 		// Only an older log is refused then. The two replicas are a majority without a leader, and this one can win.
-		reply = onRefusal(reply, func() { r.host.later(0, func() { r.standEarly(leader, term) }) })
+		reply = onRefusal(reply, func() { refusedPreVote(r, inst, leader, term, b) })
+	}
+	if e.From == leader && b.Term > term {
+		r.vacatedTerm.Store(term)
 	}
 	return inst.HandlePreVote(e, b, members, silent, reply)
 }

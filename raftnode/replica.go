@@ -76,9 +76,7 @@ type state struct {
 	received      atomic.Int64             // bytes of the snapshot that is being received
 	logBegan      atomic.Pointer[position] // where its log ended at the start; nil until that is known
 
-	turn        atomic.Pointer[turn] // in the host's elections; nil if it has none
-	refusedTerm atomic.Uint64        // of the last candidate that did not get its vote
-	unparking   atomic.Bool          // see checkParked
+	candidacy
 
 	sinceSnapshot atomic.Int64 // entries that were applied
 	transfers     transfers

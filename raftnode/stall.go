@@ -37,8 +37,8 @@ func (r *Replica) suspend() {
 
 func (r *Replica) unsuspend() { r.standing.on(standing.Resume) }
 
-// askFollowerToStand asks a follower to start an election. Which follower is up to date is not known here,
-// so any voter is asked. If it cannot win, the others' timeouts elect one that can.
+// askFollowerToStand asks the voter that has confirmed the most entries to start an election.
+// If it cannot win, the others' timeouts elect one that can.
 func (r *Replica) askFollowerToStand() {
 	inst := r.inst.Load()
 	if inst == nil {
@@ -51,7 +51,8 @@ func (r *Replica) askFollowerToStand() {
 	if len(others) == 0 {
 		return
 	}
-	to := others[rand.IntN(len(others))].ID
+	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	to := r.followers.furthest(others)
 	req := wire.Envelope{From: r.id, To: to}.Append(nil)
 	r.host.opts.Mesh.Send(to.Node, peer.MethodTimeoutNow, req, time.Now().Add(r.host.opts.Timing.Election),
 		func([]byte, error) {}) // best effort

@@ -73,8 +73,10 @@ func (s *standstill) causedBy(r *Replica, inst *adapter.Instance, voters []voter
 	switch {
 	case r.machine.Applied().Index != s.applied:
 		return false
-	case best.term > s.term, best.applied > s.applied:
+	case best.term > s.term:
 		return true
+	case min(best.applied, inst.CommitIndex()) > s.applied:
+		return true // a new leader may not know yet that what the others have applied is committed
 	case applyHangs(r), best.disk >= slowWrite:
 		return false // the others need long too; judgeDisk compares disks
 	case best.last < inst.CommitIndex():

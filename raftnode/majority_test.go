@@ -1,0 +1,59 @@
+package raftnode
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/peer"
+)
+
+// After a restart, a leader may have applied less than a voter, until it commits an entry of its own term.
+func TestNewLeaderIsNotBlamedForWhatItCannotCommitYet(t *testing.T) {
+	bubble(t, 3, func(c *testCluster) {
+		l, _, _ := c.roles()
+		c.mustPut(l, "k", "v")
+		s := standstill{term: l.Status().Term, applied: l.machine.Applied().Index}
+		var ahead voterAnswer
+		ahead.term, ahead.last, ahead.applied = s.term, s.applied+1, s.applied+1
+		if s.causedBy(l, l.inst.Load(), []voterAnswer{ahead}) {
+			t.Error("the leader is blamed, although it replicates and has applied all that it knows to be committed")
+		}
+	})
+}
+
+func TestStalledLeaderAsksTheFollowerThatCanWin(t *testing.T) {
+	bubble(t, 3, func(c *testCluster) {
+		l, behind, current := c.roles()
+		c.net.Isolate(behind, true)
+		c.mustPut(l, "k", "v")
+		var asked atomic.Int32
+		c.net.SetFilter(func(_, to kv.NodeID, m peer.Method, _ []byte) bool {
+			if m == peer.MethodTimeoutNow && to == current {
+				asked.Add(1)
+			}
+			return m != peer.MethodTimeoutNow
+		})
+		for range 20 {
+			l.askFollowerToStand()
+		}
+		c.until("20 requests for the follower with the whole log", time.Second, func() bool { return asked.Load() == 20 })
+	})
+}
+
+// A leader that receives nothing steps down. Its pre-vote tells the followers, who need not excuse its silence.
+func TestFollowersStopWaitingForALeaderThatStands(t *testing.T) {
+	bubbleWith(t, 3, Durable, late, func(c *testCluster) {
+		l, one, other := c.roles()
+		c.converged()
+		c.net.Cut(one, l.id.Node, true)
+		c.net.Cut(other, l.id.Node, true)
+		c.until("the leader stands", 20*time.Second, func() bool { return l.inst.Load().Role() == kv.RoleCandidate })
+		pause(50 * time.Millisecond)
+		follower := c.replica(one)
+		if leader, left := leaderTimeout(follower, follower.inst.Load()); leader == l.id && left > 0 {
+			t.Errorf("the follower waits for another %s", left)
+		}
+	})
+}
