@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate-db/quorate/internal/testing/simnet"
 	"github.com/quorate-db/quorate/kv"
+	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
 const testShard = kv.FirstDataShard
@@ -28,6 +29,7 @@ type testCluster struct {
 }
 
 type testNode struct {
+	port  peer.Port // mesh, or the relay that owns it
 	id    kv.NodeID
 	logs  *testLogs
 	fs    vfs.FS
@@ -120,7 +122,11 @@ func (c *testCluster) up(id kv.NodeID) {
 		c.t.Fatal(err)
 	}
 	n.host = host
-	if err := n.mesh.Start(); err != nil {
+	n.port = n.mesh
+	if relay, ok := opts.Mesh.(*peer.Relay); ok {
+		n.port = relay
+	}
+	if err := n.port.Start(); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -131,7 +137,7 @@ func (c *testCluster) down(id kv.NodeID) {
 	if n.host == nil {
 		return
 	}
-	n.mesh.Close()
+	n.port.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	if err := n.host.Close(ctx); err != nil {

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"log/slog"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -54,6 +55,50 @@ func TestFollowersStopWaitingForALeaderThatStands(t *testing.T) {
 		follower := c.replica(one)
 		if leader, left := leaderTimeout(follower, follower.inst.Load()); leader == l.id && left > 0 {
 			t.Errorf("the follower waits for another %s", left)
+		}
+	})
+}
+
+// A node that has just started knows no members yet, so it has not measured how distant its follower is.
+func TestIdleLeaderKeepsItsOfficeWithOneDistantFollower(t *testing.T) {
+	shipped := func(o *Options) {
+		o.Timing.Commit = 500 * time.Millisecond
+		o.Mesh = peer.NewRelay(o.Mesh.(peer.Port), func() []kv.NodeID { return nil }, slog.New(slog.DiscardHandler))
+	}
+	bubbleWith(t, 3, Durable, shipped, func(c *testCluster) {
+		l, far, near := c.roles()
+		c.net.SetZone(far, "far")
+		c.net.SetZonesApart(peer.RoundTripMax)
+		c.down(near)
+		term := l.Status().Term
+		for round := range 200 {
+			c.mustPut(l, "k", "v")
+			pause(5*time.Second + 37*time.Millisecond)
+			if s := l.Status(); !s.LeaderReady || s.Term != term {
+				t.Fatalf("round %d: the leader has stepped down", round)
+			}
+		}
+	})
+}
+
+// One follower is in a later term but cannot win, and the leader's main loop waits for its disk.
+func TestSupersededLeaderStopsItsHeartbeats(t *testing.T) {
+	bubbleWith(t, 3, Durable, func(o *Options) { o.Timing.WriteDeadline = time.Minute }, func(c *testCluster) {
+		l, one, other := c.roles()
+		c.converged()
+		c.net.SetFilter(func(_, _ kv.NodeID, m peer.Method, _ []byte) bool {
+			return m != peer.MethodRequestVote && m != peer.MethodPreVote && m != peer.MethodTimeoutNow
+		})
+		defer c.nodes[l.id.Node].logs.store(l.id).hang()()
+		_ = put(l, "k", "v", 50*time.Millisecond)
+		go func() { // the second write blocks the main loop
+			_ = l.inst.Load().AddNonvoter(c.members(testShard, 4)[3].ID, time.Second)
+		}()
+		pause(50 * time.Millisecond)
+		c.replica(one).Stand()
+		pause(4 * time.Second)
+		if heard, _ := c.replica(other).inst.Load().LastContact(); time.Since(heard) < 2*time.Second {
+			t.Errorf("the other follower has heard from the leader %s ago", time.Since(heard))
 		}
 	})
 }

@@ -55,10 +55,12 @@ func (t *transport) findMatch(e wire.Envelope, m *raft.AppendEntriesRequest, res
 			return err
 		}
 	}
-	if err := DecodeAppendResponse(data, resp); err != nil || resp.Term > m.Term {
+	if err := DecodeAppendResponse(data, resp); err != nil {
 		return err
 	}
 	switch match := lastOf(m); {
+	case resp.Term > m.Term:
+		t.superseded.Store(m.Term)
 	case resp.Success:
 		// The follower has more if only responses were lost.
 		if ahead := min(resp.LastLog, t.lastIndex()); ahead > match {

@@ -93,6 +93,9 @@ func (p *pipeline) AppendEntries(m *raft.AppendEntriesRequest, _ *raft.AppendEnt
 	if p.idle(m) && p.sleep(m) {
 		return nil, nil // the library sends the new entries next
 	}
+	if m.Term == p.t.superseded.Load() {
+		return nil, raft.ErrLeadershipLost
+	}
 	if err := p.t.maySend(p.e.To.Node); err != nil {
 		return nil, err
 	}
@@ -217,6 +220,9 @@ func (p *pipeline) receive(f *appendFuture, data []byte, err error) {
 	}
 	if err != nil {
 		f.err, f.resp = err, raft.AppendEntriesResponse{} // not a success
+	}
+	if f.resp.Term > f.req.Term {
+		p.t.superseded.Store(f.req.Term)
 	}
 	if f.resp.Success && f.last > 0 {
 		p.t.Replica.Replicated(p.e.To, f.req.Term, f.last, f.bytes)

@@ -27,7 +27,10 @@ type transport struct {
 	stop   chan struct{} // closed when the instance stops, which ends all waits for answers
 
 	replicated atomic.Pointer[time.Time] // see Instance.LastReplicated
-	declined   sync.Map                  // by follower: when it has returned an error for entries, as it does without room
+	// superseded is a term of this leader in which a follower has reported a later one. The library steps down in
+	// its main loop, which may be waiting for the disk. Heartbeats would keep the others from electing meanwhile.
+	superseded atomic.Uint64
+	declined   sync.Map // by follower: when it has returned an error for entries, as it does without room
 }
 
 var (
@@ -113,6 +116,9 @@ func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, m *raf
 	if err != nil {
 		return err
 	}
+	if m.Term == t.superseded.Load() {
+		return raft.ErrLeadershipLost
+	}
 	if !IsHeartbeat(m) {
 		return t.findMatch(e, m, resp)
 	}
@@ -120,7 +126,7 @@ func (t *transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, m *raf
 	send := t.call
 	// The library asks for a heartbeat only after the answer to the last. If that is late already,
 	// holding it back could let the follower time out.
-	if wire.RoundTrip(t.Mesh, e.To.Node) < t.Heartbeat/5 {
+	if wire.Within(t.Mesh, e.To.Node, t.Heartbeat/5) {
 		send = t.callSoon
 	}
 	// A late response still shows that the follower is there, until the leader would step down.
@@ -158,7 +164,7 @@ func (t *transport) leads(term uint64) bool {
 		return false
 	}
 	now, ok := inst.Leading()
-	return ok && inst.transport == t && now == term && !t.Replica.Mute()
+	return ok && inst.transport == t && now == term && term != t.superseded.Load() && !t.Replica.Mute()
 }
 
 // RequestVote asks and waits.

@@ -15,6 +15,16 @@ func RoundTrip(mesh peer.Mesh, node kv.NodeID) (d time.Duration) {
 	return d
 }
 
+// Within reports whether the round trip to a node is known to be below a limit. On a mesh that does not measure, all are.
+func Within(mesh peer.Mesh, node kv.NodeID, limit time.Duration) bool {
+	relay, ok := mesh.(*peer.Relay)
+	if !ok {
+		return true
+	}
+	d, _ := relay.RoundTrip(node)
+	return d > 0 && d < limit
+}
+
 // Answers reports whether a node is known to answer pings.
 func Answers(mesh peer.Mesh, node kv.NodeID) (answers bool) {
 	if relay, ok := mesh.(*peer.Relay); ok {
