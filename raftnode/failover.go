@@ -13,6 +13,7 @@ import (
 	"github.com/quorate-db/quorate/raftnode/internal/adapter"
 	"github.com/quorate-db/quorate/raftnode/internal/standing"
 	"github.com/quorate-db/quorate/raftnode/internal/wire"
+	"github.com/quorate-db/quorate/raftnode/peer"
 )
 
 const (
@@ -209,6 +210,9 @@ func refusedVote(r *Replica, inst *adapter.Instance, candidate kv.ServerID, b wi
 	}
 	thirdGone := b.Transfer && leaderSilent
 	trip := r.farthestVoter(0)
+	if !wire.Within(r.host.opts.Mesh, candidate.Node, trip+nearby) { // not measured yet, as after a start
+		trip = max(trip, peer.RoundTripMax)
+	}
 	switch {
 	case inst.Role() == kv.RoleFollower && thirdGone:
 		r.host.later(0, func() { r.standEarly(kv.ServerID{}, b.Term) })

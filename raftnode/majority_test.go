@@ -59,13 +59,30 @@ func TestFollowersStopWaitingForALeaderThatStands(t *testing.T) {
 	})
 }
 
-// A node that has just started knows no members yet, so it has not measured how distant its follower is.
+// justStarted gives a node the timing of a release. It knows no members yet, so it has measured no round trips.
+func justStarted(o *Options) {
+	o.Timing.Commit = 500 * time.Millisecond
+	o.Mesh = peer.NewRelay(o.Mesh.(peer.Port), func() []kv.NodeID { return nil }, slog.New(slog.DiscardHandler))
+}
+
+func TestSplitVoteEndsBeforeDistancesAreKnown(t *testing.T) {
+	bubbleWith(t, 3, Durable, justStarted, func(c *testCluster) {
+		l, one, other := c.roles()
+		c.mustPut(l, "k", "v")
+		c.converged()
+		c.net.Isolate(l.id.Node, true)
+		c.net.SetZone(one, "far")
+		c.net.SetZonesApart(100 * time.Millisecond)
+		c.replica(one).Stand()
+		c.replica(other).Stand()
+		c.until("a leader before the election timeout", time.Second, func() bool {
+			return c.replica(one).Status().LeaderReady || c.replica(other).Status().LeaderReady
+		})
+	})
+}
+
 func TestIdleLeaderKeepsItsOfficeWithOneDistantFollower(t *testing.T) {
-	shipped := func(o *Options) {
-		o.Timing.Commit = 500 * time.Millisecond
-		o.Mesh = peer.NewRelay(o.Mesh.(peer.Port), func() []kv.NodeID { return nil }, slog.New(slog.DiscardHandler))
-	}
-	bubbleWith(t, 3, Durable, shipped, func(c *testCluster) {
+	bubbleWith(t, 3, Durable, justStarted, func(c *testCluster) {
 		l, far, near := c.roles()
 		c.net.SetZone(far, "far")
 		c.net.SetZonesApart(peer.RoundTripMax)
