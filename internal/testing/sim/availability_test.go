@@ -126,6 +126,11 @@ func (s *stage) endTraffic(t *traffic, fault time.Duration) {
 // wantProblems checks that a node reports a cause, and nothing else. The cause concerns one of some nodes.
 func (s *stage) wantProblems(asked *Node, code string, nodes ...*Node) {
 	problems, err := asked.problems()
+	if code == "disk-slow" { // such a node also falls behind
+		problems = slices.DeleteFunc(problems, func(p kv.Problem) bool {
+			return p.Code == "replica-lagging" && slices.Contains(ids(nodes), p.Node)
+		})
+	}
 	if err != nil || len(problems) == 0 {
 		s.watch.violation("%s reports no %s: %v", asked.name, code, err)
 	}
